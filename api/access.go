@@ -37,8 +37,8 @@ type NewToken struct {
 // AuditLog is the response to GET /v1/audit.
 type AuditLog struct {
 	Meta
-	Entries []model.AuditEntry `json:"entries"` // most recent entries, oldest first
-	Omitted int `json:"omitted,omitempty"` // earlier entries that the limit has left out
+	Entries []model.AuditEntry `json:"entries"`           // most recent entries, oldest first
+	Omitted int                `json:"omitted,omitempty"` // earlier entries that the limit has left out
 }
 
 // CA is the response to GET /v1/ca: the intermediate CA that signs host certificates.

@@ -6,6 +6,8 @@ import "github.com/pgctl/pgctl/model"
 type Operations struct {
 	Meta
 	Operations []model.Operation `json:"operations"` // oldest first
+	// Changed is true if a request for a scrub has started any of them or, in a dry run, would.
+	Changed bool `json:"changed,omitempty"`
 }
 
 // OperationResult is the response to a request that starts, reads or cancels an operation.

@@ -27,7 +27,7 @@ type PostgresTeamsRequest struct {
 // PostgresTeamsResult describes the changes that a PostgresTeamsRequest has made or would make.
 type PostgresTeamsResult struct {
 	Meta
-	Changed bool `json:"changed"`
+	Changed  bool     `json:"changed"`
 	Changes  []string `json:"changes"`
 	Warnings []string `json:"warnings,omitempty"`
 }

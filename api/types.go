@@ -197,7 +197,7 @@ type Password struct {
 	Meta
 	Cluster  string `json:"cluster"`
 	User     string `json:"user"`
-	Password string `json:"password"` // empty in a dry run
+	Password string `json:"password"`          // empty in a dry run
 	Warning  string `json:"warning,omitempty"` // why PostgreSQL may not accept the password
 
 	Operation model.OperationID `json:"operation,omitempty"` // after a rotation: it ends when the password is in effect

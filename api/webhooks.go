@@ -30,8 +30,8 @@ type WebhookRequest struct {
 type WebhookResult struct {
 	Meta
 	Webhook
-	Key string `json:"key,omitempty"` // the signing key, only if it is new
-	Changed bool `json:"changed"` // false if the webhook was already as requested
+	Key     string `json:"key,omitempty"` // the signing key, only if it is new
+	Changed bool   `json:"changed"`       // false if the webhook was already as requested
 }
 
 // Webhooks is the response to GET /v1/webhooks.

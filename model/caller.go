@@ -50,7 +50,7 @@ type AuditEntry struct {
 	Request string    `json:"request"` // HTTP method, path and query
 	Cluster string    `json:"cluster,omitempty"`
 	Detail  string    `json:"detail,omitempty"`
-	Outcome string    `json:"outcome"` // "done", "requested" for asynchronous work, or an error Code
+	Outcome string    `json:"outcome"` // "done", "unchanged", "requested" for asynchronous work, or an error Code
 
 	ClusterID ClusterID `json:"clusterID,omitempty"` // of Cluster when the request arrived
 	Changes   []string  `json:"changes,omitempty"`   // as "PATH: OLD -> NEW"
@@ -62,10 +62,13 @@ type AuditEntry struct {
 const (
 	AuditDone      = "done"
 	AuditRequested = "requested" // passed to the Raft leader; a rejection adds a second entry
+	AuditUnchanged = "unchanged" // the requested state already held
 )
 
 // Failed reports whether the request was refused or has failed.
-func (e *AuditEntry) Failed() bool { return e.Outcome != AuditDone && e.Outcome != AuditRequested }
+func (e *AuditEntry) Failed() bool {
+	return e.Outcome != AuditDone && e.Outcome != AuditRequested && e.Outcome != AuditUnchanged
+}
 
 // Key identifies the caller. A token, a certificate and a person may have the same name, but rarely the same rights.
 func (c Caller) Key() string { return string(c.Role) + " " + c.Team + " " + c.Name }

@@ -15,6 +15,17 @@ const (
 	WorkUpgrade Work = "upgrade" // a major version upgrade
 )
 
+// Kinds returns the kinds of operations that carry out w, or any planned work if w is empty.
+func (w Work) Kinds() []OperationKind {
+	switch w {
+	case WorkRestart:
+		return []OperationKind{OpRestart, OpMove}
+	case WorkUpgrade:
+		return []OperationKind{OpUpgrade}
+	}
+	return slices.Concat(WorkRestart.Kinds(), WorkUpgrade.Kinds())
+}
+
 // Rollout admits one kind of planned work in one cluster; an Operation shows the progress. The store has it only while
 // the work is running, has failed, or need not wait for its window.
 type Rollout struct {

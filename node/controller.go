@@ -96,6 +96,7 @@ func (n *Node) runController(ctx context.Context) {
 		if c != nil {
 			c.nextRound = min(nextInquiry, ha.TickInterval)
 			c.round(ctx)
+			c.serveViews()
 			next = c.nextRound
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pgctl/pgctl/internal/dryrun"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
 )
@@ -22,7 +23,19 @@ type MaintenanceRequest struct {
 	Now      bool      `json:"now,omitempty"`      // restart: do not wait for the maintenance window
 	Upgrade  bool      `json:"upgrade,omitempty"`  // restart: part of a minor upgrade of many clusters
 
-	Work model.Work `json:"work,omitempty"` // start: only this kind
+	Work   model.Work `json:"work,omitempty"`   // start: only this kind
+	DryRun bool       `json:"dryRun,omitempty"` // run the checks, but change nothing
+}
+
+// RestartMode returns the mark that a restart puts on its instances.
+func (m MaintenanceRequest) RestartMode() model.RestartMode {
+	switch {
+	case m.Upgrade:
+		return model.RestartUpgrade
+	case m.Rolling:
+		return model.RestartRolling
+	}
+	return model.RestartInPlace
 }
 
 // RequestMaintenance executes or records a request. It does not wait for restarts, reinitializations or
@@ -32,6 +45,7 @@ func (n *Node) RequestMaintenance(ctx context.Context, m MaintenanceRequest) err
 		return err
 	}
 
+	ctx = dryrun.With(ctx, m.DryRun)
 	state := n.Store.State()
 	instances := slices.Collect(state.Instances(m.Cluster))
 	switch {
@@ -75,24 +89,25 @@ func (n *Node) RequestMaintenance(ctx context.Context, m MaintenanceRequest) err
 		return n.dismissFailures(ctx, m.Cluster)
 	case m.Action == "reinit":
 		return n.requestReinit(ctx, m)
+	case m.Action == "reload" && m.DryRun:
+		return nil
 	case m.Action == "reload":
 		return n.reload(ctx, state, instances)
 	default:
 		return model.Errorf(model.CodeInvalid, "unknown maintenance action %q", m.Action).At("action")
 	}
 
+	if m.DryRun {
+		_, _, err := n.preview(ctx, m.Cluster, req)
+		return err
+	}
 	return n.submit(ctx, m.Cluster, &pendingRequest{request: req, result: make(chan error, 1)})
 }
 
 // requestRestart marks the selected instances for restart. The controller restarts them one at a time.
 func (n *Node) requestRestart(ctx context.Context, m MaintenanceRequest) error {
 	reports := n.Observer.Reports()
-	kind := model.RestartInPlace
-	if m.Upgrade {
-		kind = model.RestartUpgrade
-	} else if m.Rolling {
-		kind = model.RestartRolling
-	}
+	kind := m.RestartMode()
 
 	var put []model.Instance
 	for i := range n.Store.State().Instances(m.Cluster) {

@@ -193,17 +193,18 @@ type Node struct {
 	Observer          *Observer
 	sender            HeartbeatSender
 	openInstance      InstanceOpener
-	wakeHeartbeat     chan struct{}  // a report changed
-	wakeController    chan struct{}  // the controller may have work
-	wakeKeepalive     chan struct{}  // the last heartbeat reported writes on a local primary
-	wakeDiskReport    chan struct{}  // a disk fault began or ended
-	stateChanged      atomic.Bool    // the store changed since the controller last listed clusters
-	presence          presence       // owned by runController
-	changingVoters    atomic.Bool    // a voter change is in progress
-	background        sync.WaitGroup // of runController: changes of voters, and inquiries
-	newJobsFrom       atomic.Int64   // clock reading; see jobResumeTime
-	hurriedAgents     atomic.Int64   // see spreadPoll
-	massFailoverUntil atomic.Int64   // clock reading; see noteFailover
+	wakeHeartbeat     chan struct{}    // a report changed
+	wakeController    chan struct{}    // the controller may have work
+	wakeKeepalive     chan struct{}    // the last heartbeat reported writes on a local primary
+	wakeDiskReport    chan struct{}    // a disk fault began or ended
+	viewRequests      chan viewRequest // of dry runs; only the controller receives
+	stateChanged      atomic.Bool      // the store changed since the controller last listed clusters
+	presence          presence         // owned by runController
+	changingVoters    atomic.Bool      // a voter change is in progress
+	background        sync.WaitGroup   // of runController: changes of voters, and inquiries
+	newJobsFrom       atomic.Int64     // clock reading; see jobResumeTime
+	hurriedAgents     atomic.Int64     // see spreadPoll
+	massFailoverUntil atomic.Int64     // clock reading; see noteFailover
 	roles             roleTable
 	resendReports     atomic.Bool               // a server has asked for the content of all reports
 	decoders          map[string]*reportDecoder // by host; owned by HandleHeartbeat
@@ -238,6 +239,7 @@ func New(c Config) *Node {
 		Config:         c,
 		Observer:       newObserver(),
 		wakeHeartbeat:  make(chan struct{}, 1),
+		viewRequests:   make(chan viewRequest, maxPreviews),
 		wakeController: make(chan struct{}, 1),
 		wakeKeepalive:  make(chan struct{}, 1),
 		wakeDiskReport: make(chan struct{}, 1),

@@ -42,47 +42,54 @@ const requestTimeout = 15 * time.Second
 // RequestLeaderChange submits a switchover or failover and waits until it has started or been rejected. It
 // fails with model.CodeUnavailable unless this server is the Raft leader.
 func (n *Node) RequestLeaderChange(ctx context.Context, change LeaderChange) error {
-	if err := n.requireRaftLeader(); err != nil {
+	request, l, err := n.checkLeaderChange(change)
+	if err != nil {
 		return err
 	}
 
-	state := n.Store.State()
-	r := &pendingRequest{
-		request: ha.Request{
-			Failover:             change.Failover,
-			AllowDataLoss:        change.AllowDataLoss,
-			OldPrimaryIsDead:     change.OldPrimaryIsDead,
-			Reason:               change.Reason,
-			AllowSlotLoss:        change.AllowSlotLoss,
-			AllowCollationChange: change.AllowCollationChange,
-		},
-		result: make(chan error, 1),
-	}
-	l, hasLeadership := state.Leadership(change.Cluster)
-	if !hasLeadership {
-		return model.Errorf(model.CodeNotFound, "cluster %q does not exist or is not initialized yet", change.Cluster)
-	}
-	if change.Epoch != 0 && change.Epoch != l.Epoch {
-		return primaryChanged(change.Cluster)
-	}
-
-	for i := range state.Instances(change.Cluster) {
-		if i.Name == change.To {
-			r.request.To = i.Incarnation
-		}
-	}
-	if change.To != "" && r.request.To == "" {
-		return model.Errorf(model.CodeNotFound, "cluster %s has no instance %q", change.Cluster, change.To).At("to")
-	}
-
 	if !change.Failover {
+		state := n.Store.State()
 		n.awaitCollations(ctx, state, change.Cluster)
-		n.warmUp(ctx, change.Cluster, r.request.To)
+		n.warmUp(ctx, change.Cluster, request.To)
 		if err := n.checkpoint(ctx, l, slices.Collect(state.Instances(change.Cluster))); err != nil {
 			return err
 		}
 	}
-	return n.submit(ctx, change.Cluster, r)
+	return n.submit(ctx, change.Cluster, &pendingRequest{request: request, result: make(chan error, 1)})
+}
+
+// checkLeaderChange returns change as a request to the controller, and the leadership that it was checked against.
+func (n *Node) checkLeaderChange(change LeaderChange) (r ha.Request, l model.Leadership, _ error) {
+	if err := n.requireRaftLeader(); err != nil {
+		return r, l, err
+	}
+
+	state := n.Store.State()
+	l, hasLeadership := state.Leadership(change.Cluster)
+	if !hasLeadership {
+		return r, l, model.Errorf(model.CodeNotFound, "cluster %q does not exist or is not initialized yet", change.Cluster)
+	}
+	if change.Epoch != 0 && change.Epoch != l.Epoch {
+		return r, l, primaryChanged(change.Cluster)
+	}
+
+	r = ha.Request{
+		Failover:             change.Failover,
+		AllowDataLoss:        change.AllowDataLoss,
+		OldPrimaryIsDead:     change.OldPrimaryIsDead,
+		Reason:               change.Reason,
+		AllowSlotLoss:        change.AllowSlotLoss,
+		AllowCollationChange: change.AllowCollationChange,
+	}
+	for i := range state.Instances(change.Cluster) {
+		if i.Name == change.To {
+			r.To = i.Incarnation
+		}
+	}
+	if change.To != "" && r.To == "" {
+		return r, l, model.Errorf(model.CodeNotFound, "cluster %s has no instance %q", change.Cluster, change.To).At("to")
+	}
+	return r, l, nil
 }
 
 // WarmUpTimeout is the longest time for which a planned switchover waits for the cache of its target.

@@ -33,6 +33,7 @@ func (n *Node) Methods() map[string]peer.Method {
 		// Served by the Raft leader.
 		"maintenance":  peer.Handle(peer.ServersOnly, n.serveMaintenance),
 		"request":      peer.Handle(peer.ServersOnly, n.serveLeaderChange),
+		"plan-request": peer.Handle(peer.ServersOnly, n.servePlan),
 		"view":         peer.Handle(peer.AnyHost, n.serveView),
 		"voter-change": peer.Handle(peer.AnyHost, n.serveVoterChange),
 	}
@@ -101,6 +102,10 @@ func (n *Node) serveMaintenance(ctx context.Context, _ string, req MaintenanceRe
 
 func (n *Node) serveLeaderChange(ctx context.Context, _ string, req LeaderChange) (struct{}, error) {
 	return struct{}{}, n.RequestLeaderChange(ctx, req)
+}
+
+func (n *Node) servePlan(ctx context.Context, _ string, req LeaderChange) (string, error) {
+	return n.PlanLeaderChange(ctx, req)
 }
 
 func (n *Node) serveView(_ context.Context, _, cluster string) (DecisionRecord, error) {

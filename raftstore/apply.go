@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/pgctl/pgctl/internal/dryrun"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -67,6 +68,8 @@ type proposal struct {
 //
 // On a follower or agent, State may lag behind the result; Wait(ctx, result.Index-1, Everything) waits for
 // it.
+//
+// In a dry run (see [dryrun.With]), Apply only tries the commands on the local state, and returns the index of that.
 func (s *Store) Apply(ctx context.Context, cmds ...Command) (Result, error) {
 	if err := cmp.Or(s.State().checkLevel(cmds), s.checkSpecs(cmds)); err != nil {
 		return Result{}, err
@@ -74,6 +77,10 @@ func (s *Store) Apply(ctx context.Context, cmds ...Command) (Result, error) {
 	unit, err := encodeUnit(time.Now(), cmds)
 	if err != nil {
 		return Result{}, err
+	}
+	if dryrun.Is(ctx) {
+		state := s.State()
+		return Result{state.index}, state.try(unit)
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, applyTimeout)

@@ -147,6 +147,16 @@ func (s *State) Revocations() (all []string) {
 	return all
 }
 
+// HadHost reports whether a certificate or an event names a host, as they do after its removal.
+func (s *State) HadHost(name string) bool {
+	for c := range rows[Certificate](s.txn, certificatesTable, "id_prefix", "") {
+		if c.Host == name {
+			return true
+		}
+	}
+	return slices.ContainsFunc(s.Events(EventFilter{}), func(e model.Event) bool { return e.Host == name })
+}
+
 // HostsAdmittedBy returns the sorted names of the hosts that a caller has admitted, and that can still authenticate.
 func (s *State) HostsAdmittedBy(caller string) (hosts []string) {
 	for c := range rows[Certificate](s.txn, certificatesTable, "id_prefix", "") {

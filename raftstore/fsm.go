@@ -61,6 +61,7 @@ func (f *fsm) publish(index uint64) {
 	f.derived.shared = true
 	state := &State{
 		txn:       f.db.Txn(false),
+		db:        f.db,
 		byHost:    f.derived.byHost,
 		index:     index,
 		next:      next,
@@ -137,6 +138,21 @@ func (f *fsm) begin(index uint64) *tx {
 		derived: f.derived,
 		index:   index,
 	}
+}
+
+// try returns the error with which a unit would fail. It works on a copy-on-write snapshot of the database, so it
+// neither holds up the state machine nor wakes a watcher.
+func (s *State) try(unit []byte) error {
+	db := s.db.Snapshot()
+	t := &tx{txn: db.Txn(true), base: db.Txn(false), latest: map[rowKey]any{}, derived: newDerived(), index: s.index + 1}
+	defer t.txn.Abort()
+
+	for _, tb := range tables {
+		for row := range scan[any](t.base, tb, "id_prefix", "") {
+			t.derived.update(change{tb, nil, row})
+		}
+	}
+	return t.apply(unit)
 }
 
 // apply applies a unit atomically.

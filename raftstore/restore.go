@@ -9,6 +9,7 @@ import (
 	"io"
 	"slices"
 
+	"github.com/pgctl/pgctl/internal/dryrun"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -67,6 +68,7 @@ func (s *Store) SaveSnapshot(w io.Writer) error {
 //
 // It fails with CodeInvalid, before any change, if the snapshot is corrupt or has an invalid cluster, with CodeConflict
 // if another restore starts meanwhile, and otherwise like Apply. A snapshot is restored completely or not at all.
+// A dry run only validates it.
 func (s *Store) RestoreSnapshot(ctx context.Context, r io.Reader) error {
 	data, err := io.ReadAll(r)
 	if err != nil {
@@ -82,7 +84,7 @@ func (s *Store) RestoreSnapshot(ctx context.Context, r io.Reader) error {
 		}
 		return nil
 	})
-	if err := cmp.Or(err, invalid); err != nil {
+	if err := cmp.Or(err, invalid); err != nil || dryrun.Is(ctx) {
 		return err
 	}
 

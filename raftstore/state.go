@@ -14,6 +14,7 @@ import (
 // maps and slices with the State and must be copied before modification.
 type State struct {
 	txn       *memdb.Txn
+	db        *memdb.MemDB // only for try; it may have later changes than txn
 	byHost    hostIndex
 	index     uint64
 	next      <-chan struct{} // closed by supersede when a newer state is published

@@ -23,6 +23,16 @@ func (s *State) RevokedToken(hash []byte) (model.Token, bool) {
 	return value[model.Token](s.txn, revokedTokensTable, hex.EncodeToString(hash))
 }
 
+// HadToken reports whether a token of that name was revoked. The store may forget that once the token has expired.
+func (s *State) HadToken(name string) bool {
+	for t := range rows[model.Token](s.txn, revokedTokensTable, "id_prefix", "") {
+		if t.Name == name {
+			return true
+		}
+	}
+	return false
+}
+
 // CreateToken adds a REST API token. Its name must be unique, because it identifies the caller in the audit
 // log.
 type CreateToken struct {

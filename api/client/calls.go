@@ -227,7 +227,7 @@ func (c *Client) Events(ctx context.Context, name string, after uint64) (api.Eve
 // Recent selects the newest entries of a log.
 type Recent struct {
 	Since string // an RFC 3339 time, or a duration before now such as 10m; empty for no bound
-	Limit int // 0 selects all entries since that time or, without one, the server's default
+	Limit int    // 0 selects all entries since that time or, without one, the server's default
 }
 
 func (r Recent) query() url.Values {

@@ -129,14 +129,23 @@ func (h heartbeats) view(cluster string) (v ha.View, exists bool) {
 // controller answers in place of the failover controller.
 type controller struct{ *Backend }
 
-// ChangePrimary completes at once. It prefers the second instance, and refuses a failover that may not lose data.
-func (c controller) ChangePrimary(_ context.Context, change node.LeaderChange) error {
+// PlanPrimary prefers the second instance, and refuses a failover that may not lose data.
+func (controller) PlanPrimary(_ context.Context, change node.LeaderChange) (string, error) {
 	if change.Failover && !change.AllowDataLoss {
-		return model.Errorf(model.CodeRefused, "the primary of %s is healthy", change.Cluster).
+		return "", model.Errorf(model.CodeRefused, "the primary of %s is healthy", change.Cluster).
 			WithHint("use pgctl switchover %s", change.Cluster)
 	}
+	return cmp.Or(change.To, change.Cluster+"-2"), nil
+}
 
-	to, _ := c.Store.State().Instance(cmp.Or(change.To, change.Cluster+"-2"))
+// ChangePrimary completes at once.
+func (c controller) ChangePrimary(ctx context.Context, change node.LeaderChange) error {
+	name, err := c.PlanPrimary(ctx, change)
+	if err != nil {
+		return err
+	}
+
+	to, _ := c.Store.State().Instance(name)
 	old, _ := c.Store.State().Leadership(change.Cluster)
 	event := model.Event{
 		Cluster: change.Cluster, Instance: to.Name, Epoch: old.Epoch + 1, Kind: model.EventPrimarySteady,
@@ -156,6 +165,10 @@ func (c controller) ChangePrimary(_ context.Context, change node.LeaderChange) e
 
 // RequestMaintenance records an event that quotes the request. Only pause and resume take effect.
 func (c controller) RequestMaintenance(_ context.Context, r node.MaintenanceRequest) error {
+	if r.DryRun {
+		return nil
+	}
+
 	c.SetLeadership(r.Cluster, func(l *model.Leadership) {
 		switch r.Action {
 		case string(api.MaintenancePause):

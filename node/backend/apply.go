@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/dryrun"
 	"github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/settings"
@@ -19,11 +20,7 @@ import (
 
 // apply plans all documents before it writes any, so that an invalid manifest changes nothing.
 func (h *handlers) apply(w http.ResponseWriter, r *http.Request) error {
-	dryRun, err := server.ParseBool(r.URL.Query().Get("dryRun"), "dryRun")
-	if err != nil {
-		return err
-	}
-	server.SetAudited(r.Context(), !dryRun)
+	dryRun := dryrun.Is(r.Context())
 	if !dryRun {
 		if err := server.RequireRole(r.Context(), model.Operator); err != nil {
 			return err

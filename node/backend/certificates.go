@@ -62,6 +62,13 @@ func (h *handlers) setCA(w http.ResponseWriter, r *http.Request, next api.CAKey)
 
 func (h *handlers) revokeCertificate(w http.ResponseWriter, r *http.Request) error {
 	fingerprint := r.PathValue("fingerprint")
+	view, err := server.CurrentView(r.Context(), true)
+	if err != nil {
+		return err
+	}
+	if view.State.IsRevoked(fingerprint) {
+		return server.WriteUnchanged(w, r, view, "certificate "+fingerprint+" is already revoked")
+	}
 	return server.CommitChange(w, r, h.Store, "certificate "+fingerprint+" is revoked",
 		raftstore.RevokeCertificate{Fingerprint: fingerprint})
 }

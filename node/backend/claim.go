@@ -63,7 +63,7 @@ func claimedCluster(r *http.Request) (*model.Cluster, api.Claim, error) {
 	if err != nil {
 		return nil, claim, err
 	}
-	_, c, err := server.ReadCluster(r)
+	_, c, err := server.LatestCluster(r)
 	if err != nil {
 		return nil, claim, err
 	}

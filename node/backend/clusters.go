@@ -129,7 +129,7 @@ func instanceDetails(state *raftstore.State, cluster string, live []api.LiveStat
 	return all
 }
 
-// deleteCluster stops a cluster and retains its data. Deleting it again with ?keep= changes the retention.
+// deleteCluster stops a cluster and retains its data. Deleting it again with another ?keep= changes the retention.
 func (h *handlers) deleteCluster(w http.ResponseWriter, r *http.Request) error {
 	keep := model.DefaultKeep
 	if text := r.URL.Query().Get("keep"); text != "" {
@@ -145,12 +145,23 @@ func (h *handlers) deleteCluster(w http.ResponseWriter, r *http.Request) error {
 	}
 
 	c, claim, err := claimedCluster(r)
+	if model.CodeOf(err) == model.CodeNotFound {
+		return deleteMissing(w, r)
+	}
 	if err != nil {
 		return err
 	}
-	if c.Deleted != nil && !r.URL.Query().Has("keep") { // probably a retry
-		message := "cluster " + c.Name + " is already deleted; its data is kept for " + model.FormatDuration(c.Deleted.Keep)
-		return writeStarted(w, c.Revision, message, h.Store.State().LastOperation(c.Name, model.OpDelete).ID)
+	if d := c.Deleted; d != nil {
+		same := d.Keep == keep && d.DiscardWAL == discard && c.Source == claim.Source
+		if same || !r.URL.Query().Has("keep") {
+			out := api.ChangeResult{
+				Message: "cluster " + c.Name + " is already deleted; its data is kept for " + model.FormatDuration(d.Keep),
+			}
+			if op := h.Store.State().LastOperation(c.Name, model.OpDelete); op.Active() {
+				out.Operation = op.ID
+			}
+			return server.WriteResult(w, r, c.Revision, out)
+		}
 	}
 	if err := c.CheckManifestSource(claim.Source, claim.TakeOver); err != nil {
 		return err
@@ -189,7 +200,28 @@ func (h *handlers) deleteCluster(w http.ResponseWriter, r *http.Request) error {
 				" until it is dropped"
 		}
 	}
-	return writeStarted(w, index, message, h.Store.State().LastOperation(c.Name, model.OpDelete).ID)
+	return writeStarted(w, r, index, message, h.Store.State().LastOperation(c.Name, model.OpDelete).ID)
+}
+
+// deleteMissing answers the deletion of a cluster that the caller does not see. That succeeds, unless the name looks
+// like a typo: it has left no trace, and resembles that of a cluster.
+func deleteMissing(w http.ResponseWriter, r *http.Request) error {
+	view, err := server.CurrentView(r.Context(), false)
+	if err != nil {
+		return err
+	}
+
+	var names []string
+	for c := range view.Clusters() {
+		names = append(names, c.Name)
+	}
+	name := r.PathValue("name")
+	deletion := view.State.LastOperation(name, model.OpDelete)
+	purged := deletion.ID != 0 && server.MayAccess(server.CallerFrom(r.Context()), deletion.Team)
+	if !purged && len(view.Events(0, name, 1)) == 0 && model.Nearest(name, names) != "" {
+		return view.NotFound(name)
+	}
+	return server.WriteUnchanged(w, r, view, server.Gone("cluster", name, names))
 }
 
 func (h *handlers) undelete(w http.ResponseWriter, r *http.Request) error {
@@ -198,7 +230,7 @@ func (h *handlers) undelete(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	if c.Deleted == nil {
-		return model.Errorf(model.CodeConflict, "cluster %s is not deleted", c.Name)
+		return server.WriteResult(w, r, c.Revision, api.ChangeResult{Message: "cluster " + c.Name + " is not deleted"})
 	}
 
 	message := "cluster " + c.Name + " is restored"

@@ -15,9 +15,8 @@ import (
 
 const (
 	defaultEvents       = 200
-	maxEvents           = 1000
+	maxEvents           = 1000 // that a stream or a status reads at once
 	defaultAuditEntries = 200
-	maxAuditEntries     = 10_000
 )
 
 func (h *handlers) listEvents(w http.ResponseWriter, r *http.Request) error {
@@ -32,7 +31,7 @@ func (h *handlers) listEvents(w http.ResponseWriter, r *http.Request) error {
 			return err
 		}
 	}
-	limit, err := server.ParseUint(query.Get("limit"), "limit")
+	since, limit, err := server.ReadRecent(r, defaultEvents)
 	if err != nil {
 		return err
 	}
@@ -47,17 +46,17 @@ func (h *handlers) listEvents(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	// Events outlive their cluster, so a name is unknown only if it has no events either.
-	list := view.Events(after, cluster, int(min(cmp.Or(limit, defaultEvents), maxEvents)))
 	if _, ok := view.Cluster(cluster); cluster != "" && !ok && len(view.Events(0, cluster, 1)) == 0 {
 		return view.NotFound(cluster)
 	}
 
+	list, omitted := view.EventsSince(since, after, cluster, limit)
 	if follow {
 		streamEvents(w, r, view, list, after)
 		return nil
 	}
 	m := view.Meta
-	return server.WriteJSON(w, m, api.Events{Meta: m, Events: append([]model.Event{}, list...)})
+	return server.WriteJSON(w, m, api.Events{Meta: m, Events: append([]model.Event{}, list...), Omitted: omitted})
 }
 
 // streamEvents sends list and all later events, as JSON lines or server-sent events, until the client
@@ -81,7 +80,7 @@ func streamEvents(w http.ResponseWriter, r *http.Request, view server.View, list
 		if len(list) > 0 {
 			after = list[len(list)-1].Index
 		} else {
-			after = max(after, 1)
+			after = max(after, view.Meta.Index, 1)
 			if !pause(r, cluster, view.Meta.Index, server.KeepAlive) {
 				return
 			}
@@ -122,7 +121,7 @@ func encodeEvents(list []model.Event, sse bool) (string, error) {
 }
 
 func (h *handlers) listAuditEntries(w http.ResponseWriter, r *http.Request) error {
-	limit, err := server.ParseUint(r.URL.Query().Get("limit"), "limit")
+	since, limit, err := server.ReadRecent(r, defaultAuditEntries)
 	if err != nil {
 		return err
 	}
@@ -133,14 +132,13 @@ func (h *handlers) listAuditEntries(w http.ResponseWriter, r *http.Request) erro
 
 	cluster := r.URL.Query().Get("cluster")
 	caller := r.URL.Query().Get("caller")
-	var entries []model.AuditEntry
+	entries := []model.AuditEntry{}
 	for e := range view.State.AuditEntriesAfter(0) {
-		if (cluster == "" || e.Cluster == cluster) && (caller == "" || e.Caller.Name == caller) {
+		if (cluster == "" || e.Cluster == cluster) && (caller == "" || e.Caller.Name == caller) && !e.At.Before(since) {
 			entries = append(entries, e)
 		}
 	}
 
-	count := int(min(cmp.Or(limit, defaultAuditEntries), maxAuditEntries))
-	entries = entries[max(0, len(entries)-count):]
-	return server.WriteJSON(w, view.Meta, api.AuditLog{Meta: view.Meta, Entries: append([]model.AuditEntry{}, entries...)})
+	omitted := max(0, len(entries)-limit)
+	return server.WriteJSON(w, view.Meta, api.AuditLog{Meta: view.Meta, Entries: entries[omitted:], Omitted: omitted})
 }

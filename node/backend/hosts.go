@@ -10,6 +10,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
@@ -49,29 +50,37 @@ func (h *handlers) listHosts(w http.ResponseWriter, _ *http.Request, view server
 	return server.WriteJSON(w, out.Meta, out)
 }
 
-// requestedHost returns the host named in the path.
-func requestedHost(r *http.Request) (*model.Host, error) {
-	view, err := server.CurrentView(r.Context(), false)
+// requestedHost returns a consistent view, and the host named in the path.
+func requestedHost(r *http.Request) (server.View, *model.Host, error) {
+	view, err := server.CurrentView(r.Context(), true)
 	if err != nil {
-		return nil, err
+		return view, nil, err
 	}
 	name := r.PathValue("name")
 	if host, ok := view.State.Host(name); ok {
-		return &host, nil
+		return view, &host, nil
 	}
+	return view, nil, model.Errorf(model.CodeNotFound, "there is no host %q", name).Suggest(name, hostNames(view.State))
+}
 
-	var names []string
-	for host := range view.State.Hosts() {
+func hostNames(state *raftstore.State) (names []string) {
+	for host := range state.Hosts() {
 		names = append(names, host.Name)
 	}
-	return nil, model.Errorf(model.CodeNotFound, "there is no host %q", name).Suggest(name, names)
+	return names
 }
 
 func (h *handlers) setDrained(drained bool) server.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) error {
-		host, err := requestedHost(r)
+		view, host, err := requestedHost(r)
 		if err != nil {
 			return err
+		}
+		switch {
+		case drained && host.Drained:
+			return server.WriteUnchanged(w, r, view, host.Name+" is already marked as drained")
+		case !drained && !host.Drained:
+			return server.WriteUnchanged(w, r, view, host.Name+" already accepts instances")
 		}
 
 		message := host.Name + " accepts instances again"
@@ -80,13 +89,42 @@ func (h *handlers) setDrained(drained bool) server.HandlerFunc {
 		} else if drained {
 			message = "the instances of " + host.Name + " will move to other hosts"
 		}
-		return server.CommitChange(w, r, h.Store, message, raftstore.DrainHost{Name: host.Name, Drained: drained})
+		index, err := server.Commit(r.Context(), h.Store, raftstore.DrainHost{Name: host.Name, Drained: drained})
+		if err != nil {
+			return err
+		}
+
+		out := api.ChangeResult{Changed: true, Message: message}
+		if drained {
+			out.Plan = planDrain(view.State, host.Name, time.Now())
+		}
+		return server.WriteResult(w, r, index, out)
 	}
+}
+
+// planDrain has a line for each instance that a drain moves.
+func planDrain(state *raftstore.State, host string, now time.Time) (lines []string) {
+	for i := range state.InstancesOf(host) {
+		c, _ := state.Cluster(i.Cluster)
+		if c.Deleted != nil {
+			continue
+		}
+
+		line := "move standby " + i.Name
+		if primary, _ := state.Primary(c.Name); primary.Name == i.Name {
+			line = "move primary " + i.Name + " with a switchover"
+			if wait := state.Maintenance().SwitchoverWait(&c, now); wait != nil {
+				line += ", which " + wait.Message
+			}
+		}
+		lines = append(lines, line)
+	}
+	return lines
 }
 
 func (h *handlers) planReboot(planned bool) server.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) error {
-		host, err := requestedHost(r)
+		view, host, err := requestedHost(r)
 		if err != nil {
 			return err
 		}
@@ -95,6 +133,9 @@ func (h *handlers) planReboot(planned bool) server.HandlerFunc {
 		if planned {
 			message = "the instances of " + host.Name + " are not replaced until it has booted again"
 		}
+		if host.Rebooting == planned {
+			return server.WriteUnchanged(w, r, view, message)
+		}
 		return server.CommitChange(w, r, h.Store, message, raftstore.PlanReboot{Name: host.Name, Planned: planned})
 	}
 }
@@ -102,7 +143,14 @@ func (h *handlers) planReboot(planned bool) server.HandlerFunc {
 // removeHost removes a host without instances and revokes its certificates. It refuses while the host's daemon may be
 // running, since it would register again.
 func (h *handlers) removeHost(w http.ResponseWriter, r *http.Request) error {
-	host, err := requestedHost(r)
+	view, host, err := requestedHost(r)
+	if model.CodeOf(err) == model.CodeNotFound {
+		name := r.PathValue("name")
+		names := hostNames(view.State)
+		if view.State.HadHost(name) || model.Nearest(name, names) == "" { // otherwise it looks like a typo
+			return server.WriteUnchanged(w, r, view, server.Gone("host", name, names))
+		}
+	}
 	if err != nil {
 		return err
 	}
@@ -141,7 +189,7 @@ func (h *handlers) admitHost(w http.ResponseWriter, r *http.Request, request api
 // replaceHost revokes the certificates of the machine that previously had the host's name: those that precede the
 // one with the given fingerprint.
 func (h *handlers) replaceHost(w http.ResponseWriter, r *http.Request, body api.ReplaceHostRequest) error {
-	host, err := requestedHost(r)
+	_, host, err := requestedHost(r)
 	if err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/dryrun"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/server"
@@ -29,7 +30,7 @@ var maintenanceMessages = map[api.MaintenanceAction]string{
 
 func (h *handlers) requestMaintenance(w http.ResponseWriter, r *http.Request, req api.MaintenanceRequest) error {
 	server.SetAuditDetail(r.Context(), req)
-	view, c, err := server.ReadCluster(r)
+	view, c, err := server.LatestCluster(r)
 	if err != nil {
 		return err
 	}
@@ -49,9 +50,16 @@ func (h *handlers) requestMaintenance(w http.ResponseWriter, r *http.Request, re
 		Now:      req.Now,
 		Upgrade:  req.Upgrade,
 		Work:     req.Work,
+		DryRun:   dryrun.Is(r.Context()),
 	}
 	if req.At != nil {
 		request.At = *req.At
+	}
+
+	m := maintenance{request: request, state: view.State, cluster: c, live: h.Live.Instances(c.Name)}
+	if message := m.alreadyHolds(); message != "" {
+		out := api.ChangeResult{Message: message, Operation: operationFor(view.State, c.Name, req, view.Meta.Index)}
+		return server.WriteResult(w, r, view.Meta.Index, out)
 	}
 
 	if err := server.AuditRequest(r.Context(), h.Store); err != nil {
@@ -59,6 +67,9 @@ func (h *handlers) requestMaintenance(w http.ResponseWriter, r *http.Request, re
 	}
 	if err := h.Controller.RequestMaintenance(r.Context(), request); err != nil {
 		return err
+	}
+	if request.DryRun {
+		return server.WriteResult(w, r, view.Meta.Index, api.ChangeResult{Changed: true, Plan: m.plan(time.Now())})
 	}
 
 	// Catch up, so that a client waiting for completion does not mistake the earlier state for the result. The request
@@ -78,19 +89,20 @@ func (h *handlers) requestMaintenance(w http.ResponseWriter, r *http.Request, re
 	}
 
 	state := h.Store.State()
-	return writeStarted(w, state.Index(), text, operationFor(state, c.Name, req, view.Meta.Index))
+	return writeStarted(w, r, state.Index(), text, operationFor(state, c.Name, req, view.Meta.Index))
 }
 
-// operationFor returns the operation that a request has started or joined after the given index, or 0.
+// operationFor returns the operation that carries out a request, or 0. It is active, or has ended after the index.
 func operationFor(state *raftstore.State, cluster string, req api.MaintenanceRequest, after uint64) model.OperationID {
-	kind := model.OperationKind(req.Action)
+	kinds := []model.OperationKind{model.OperationKind(req.Action)}
 	if req.Action == api.MaintenanceStart {
-		kind = model.OpRestart
+		kinds = req.Work.Kinds()
 	}
 
 	for _, op := range slices.Backward(state.Operations(cluster)) {
-		if op.Kind == kind && op.Revision > after && op.Scheduled() == (req.At != nil) &&
-			(kind != model.OpReinit || op.Target == req.Instance) {
+		current := op.Active() || op.Revision > after
+		if slices.Contains(kinds, op.Kind) && current && op.Scheduled() == (req.At != nil) &&
+			(op.Kind != model.OpReinit || op.Target == req.Instance) {
 			return op.ID
 		}
 	}

@@ -1,14 +1,17 @@
 package backend
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"path"
 	"slices"
 	"time"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/dryrun"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
@@ -22,6 +25,8 @@ import (
 // they are accepted, without waiting for them to complete.
 type Controller interface {
 	ChangePrimary(ctx context.Context, change node.LeaderChange) error
+	// PlanPrimary is the dry run of ChangePrimary. It returns the instance that would take over, if that is known.
+	PlanPrimary(ctx context.Context, change node.LeaderChange) (string, error)
 	RequestMaintenance(ctx context.Context, request node.MaintenanceRequest) error
 	// Reconcile has the primary revert changes made with SQL to what the spec declares, and waits for that.
 	Reconcile(ctx context.Context, cluster string) error
@@ -44,6 +49,14 @@ func (c LeaderController) ChangePrimary(ctx context.Context, change node.LeaderC
 		}
 		return c.Servers.Peers.Call(ctx, address, "request", change, nil)
 	})
+}
+
+// PlanPrimary implements [Controller].
+func (c LeaderController) PlanPrimary(ctx context.Context, change node.LeaderChange) (to string, err error) {
+	err = c.Servers.WithLeader(ctx, func(address string) error {
+		return c.Servers.Peers.Call(ctx, address, "plan-request", change, &to)
+	})
+	return to, err
 }
 
 // RequestMaintenance implements [Controller].
@@ -78,6 +91,14 @@ func (h *handlers) switchover(w http.ResponseWriter, r *http.Request) error {
 		return model.Errorf(model.CodeInvalid, "allowDataLoss and oldPrimaryIsDead do not apply to a switchover").
 			At("allowDataLoss").WithHint("use failover")
 	}
+	if out, holds := h.promotionHolds(state, c.Name, request.To); holds {
+		return server.WriteResult(w, r, state.Index(), out)
+	}
+	op := state.LastOperation(c.Name, model.OpSwitchover)
+	if op.Phase == model.OpRunning && request.To != "" && op.Target == request.To {
+		message := "the switchover of " + c.Name + " to " + request.To + " is already in progress"
+		return server.WriteResult(w, r, state.Index(), api.ChangeResult{Message: message, Operation: op.ID})
+	}
 	if wait := state.Maintenance().WindowWait(c, time.Now()); wait != nil && !request.Now {
 		return wait.Err(c.Name).WithHint("use --now, or schedule it with --at %s", wait.Until.Format(time.RFC3339))
 	}
@@ -85,7 +106,7 @@ func (h *handlers) switchover(w http.ResponseWriter, r *http.Request) error {
 	if err := server.AuditRequest(r.Context(), h.Store); err != nil { // the controller may still refuse it
 		return err
 	}
-	op, err := operations.Start(r.Context(), h.Store, model.Operation{
+	op, err = operations.Start(r.Context(), h.Store, model.Operation{
 		Cluster: c.Name,
 		Kind:    model.OpSwitchover,
 		Target:  request.To,
@@ -103,6 +124,9 @@ func (h *handlers) switchover(w http.ResponseWriter, r *http.Request) error {
 		AllowSlotLoss:        request.AllowSlotLoss,
 		AllowCollationChange: request.AllowCollationChange,
 	}
+	if dryrun.Is(r.Context()) {
+		return h.planPromotion(w, r, state, change)
+	}
 	if err := h.Controller.ChangePrimary(r.Context(), change); err != nil && !h.hasBegun(op.ID) {
 		// This fails if the switchover has begun after all. If it fails otherwise, the operation times out.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), 2*time.Second)
@@ -110,7 +134,7 @@ func (h *handlers) switchover(w http.ResponseWriter, r *http.Request) error {
 		_ = operations.Update(ctx, h.Store, op.Fail(err))
 		return err
 	}
-	return writeStarted(w, op.Index, "switchover of "+c.Name+" requested", op.ID)
+	return writeStarted(w, r, op.Index, "switchover of "+c.Name+" requested", op.ID)
 }
 
 // hasBegun reports whether a switchover has begun. A Raft leader may commit that and be lost before it can answer.
@@ -119,19 +143,55 @@ func (h *handlers) hasBegun(switchover model.OperationID) bool {
 	return op.Instance != "" // the store names the former primary at that moment
 }
 
-// writeStarted is server.WriteChanged for a change that an operation carries out.
-func writeStarted(w http.ResponseWriter, index uint64, message string, id model.OperationID) error {
-	m := api.Meta{Index: index}
-	return server.WriteJSON(w, m, api.ChangeResult{Meta: m, Message: message, Operation: id})
+// writeStarted is server.WriteResult for a change that an operation carries out.
+func writeStarted(w http.ResponseWriter, r *http.Request, index uint64, message string, id model.OperationID) error {
+	return server.WriteResult(w, r, index, api.ChangeResult{Changed: true, Message: message, Operation: id})
+}
+
+// promotionHolds reports whether the instance to is a primary that accepts connections, and returns the response.
+func (h *handlers) promotionHolds(state *raftstore.State, cluster, to string) (api.ChangeResult, bool) {
+	if primary, _ := state.Primary(cluster); to == "" || primary.Name != to {
+		return api.ChangeResult{}, false
+	}
+
+	detail := api.ClusterDetail{
+		Leadership: leadershipOf(state, cluster),
+		Instances:  instanceDetails(state, cluster, h.Live.Instances(cluster)),
+	}
+	role := "primary"
+	if detail.Leadership.Phase == model.Following {
+		role = "standby leader"
+	}
+	return api.ChangeResult{Message: to + " is already the " + role}, detail.OpenPrimary() == to
+}
+
+// planPromotion answers the dry run of a switchover or failover.
+func (h *handlers) planPromotion(
+	w http.ResponseWriter, r *http.Request, state *raftstore.State, change node.LeaderChange,
+) error {
+	name, err := h.Controller.PlanPrimary(r.Context(), change)
+	if err != nil {
+		return err
+	}
+
+	line := "the standby is chosen when the switchover begins"
+	if to, chosen := state.Instance(name); chosen {
+		from, _ := state.Primary(change.Cluster)
+		line = fmt.Sprintf("%s on %s takes over from %s", to.Name, to.Host, cmp.Or(from.Name, "the last primary"))
+	}
+	return server.WriteResult(w, r, state.Index(), api.ChangeResult{Changed: true, Plan: []string{line}})
 }
 
 func (h *handlers) failover(w http.ResponseWriter, r *http.Request) error {
-	_, c, request, err := readPromotion(r)
+	state, c, request, err := readPromotion(r)
 	if err != nil {
 		return err
 	}
 	if request.To == "" {
 		return model.Errorf(model.CodeInvalid, "a failover requires the instance to promote").At("to")
+	}
+	if out, holds := h.promotionHolds(state, c.Name, request.To); holds {
+		return server.WriteResult(w, r, state.Index(), out)
 	}
 
 	if err := server.AuditRequest(r.Context(), h.Store); err != nil {
@@ -144,6 +204,9 @@ func (h *handlers) failover(w http.ResponseWriter, r *http.Request) error {
 		Failover:         true,
 		AllowDataLoss:    request.AllowDataLoss,
 		OldPrimaryIsDead: request.OldPrimaryIsDead,
+	}
+	if dryrun.Is(r.Context()) {
+		return h.planPromotion(w, r, state, change)
 	}
 	if err := h.Controller.ChangePrimary(r.Context(), change); err != nil {
 		return err
@@ -159,7 +222,7 @@ func readPromotion(r *http.Request) (_ *raftstore.State, _ *model.Cluster, reque
 	}
 	server.SetAuditDetail(r.Context(), request)
 
-	view, c, err := server.ReadCluster(r)
+	view, c, err := server.LatestCluster(r)
 	if err != nil {
 		return nil, nil, request, err
 	}

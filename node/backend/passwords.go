@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/dryrun"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/server"
 	pgconfig "github.com/pgctl/pgctl/postgres/config"
@@ -48,6 +49,9 @@ func (h *handlers) rotatePassword(w http.ResponseWriter, r *http.Request) error 
 
 	w.Header().Set("Cache-Control", "no-store")
 	m := api.Meta{Index: index}
+	if dryrun.Is(r.Context()) {
+		return server.WriteJSON(w, m, api.Password{Meta: m, Cluster: c.Name, User: user})
+	}
 	return server.WriteJSON(w, m, api.Password{
 		Meta:      m,
 		Cluster:   c.Name,

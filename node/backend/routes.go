@@ -1,6 +1,7 @@
 package backend
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 
@@ -34,13 +35,14 @@ func (h *handlers) clusterRoutes() []server.Route {
 			ID: "getCluster", Summary: "Get a cluster's spec, leadership and instances", Blocking: true,
 			Response: api.ClusterDetail{},
 		}},
-		{Method: "DELETE", Path: "", Role: model.Operator, Handler: h.deleteCluster, Doc: server.Doc{
+		{Method: "DELETE", Path: "", Role: model.Operator, Scope: server.ScopeHandler, Handler: h.deleteCluster, Doc: server.Doc{
 			ID: "deleteCluster", Summary: "Stop a cluster and retain its data for a limited time", Response: api.ChangeResult{},
-			Params: withClaim("keep=7d: data retention; default 7d",
+			Params: withClaim(server.DryRunDoc, "keep=7d: data retention; default 7d",
 				"discardWAL=true: remove the data after that time even if some of its WAL cannot be archived"),
 		}},
 		{Method: "POST", Path: "/undelete", Role: model.Operator, Handler: h.undelete, Doc: server.Doc{
-			ID: "undeleteCluster", Summary: "Restore a deleted cluster", Response: api.ChangeResult{}, Params: withClaim(),
+			ID: "undeleteCluster", Summary: "Restore a deleted cluster", Response: api.ChangeResult{},
+			Params: withClaim(server.DryRunDoc),
 		}},
 		{Method: "GET", Path: "/endpoints", Role: server.Anonymous, Handler: h.endpoints, Doc: server.Doc{
 			ID: "getEndpoints", Summary: "Get the primary, standbys and connection strings", Blocking: true,
@@ -66,16 +68,19 @@ func (h *handlers) clusterRoutes() []server.Route {
 		}},
 		{Method: "POST", Path: "/switchover", Role: model.Operator, Handler: h.switchover, Doc: server.Doc{
 			ID: "switchover", Summary: "Request a switchover", Request: api.PromotionRequest{}, Response: api.ChangeResult{},
+			Params: []string{server.DryRunDoc},
 		}},
 		{Method: "POST", Path: "/failover", Role: model.Operator, Handler: h.failover, Doc: server.Doc{
 			ID: "failover", Summary: "Promote an instance when the primary is unavailable", Request: api.PromotionRequest{},
 			Response: api.ChangeResult{},
+			Params:   []string{server.DryRunDoc},
 		}},
 		{
 			Method: "POST", Path: "/maintenance", Role: model.Operator, Handler: server.WithBody(h.requestMaintenance),
 			Doc: server.Doc{
 				ID: "requestMaintenance", Summary: "Request maintenance, such as a restart or a pause of automatic failover",
 				Request: api.MaintenanceRequest{}, Response: api.ChangeResult{},
+				Params: []string{server.DryRunDoc},
 			},
 		},
 		{
@@ -86,6 +91,7 @@ func (h *handlers) clusterRoutes() []server.Route {
 		},
 		{Method: "POST", Path: "/users/{user}/password", Role: model.Admin, Handler: h.rotatePassword, Doc: server.Doc{
 			ID: "rotatePassword", Summary: "Rotate the password of a managed role", Response: api.Password{},
+			Params: []string{server.DryRunDoc},
 		}},
 		{Method: "GET", Path: "/view", Role: model.Viewer, Handler: h.view, Doc: server.Doc{
 			ID: "getView", Summary: "Get the input of the latest failover decision (for debugging; the format is unstable)",
@@ -95,7 +101,7 @@ func (h *handlers) clusterRoutes() []server.Route {
 
 	for i := range routes {
 		routes[i].Path = "/clusters/{name}" + routes[i].Path
-		routes[i].Scope = server.ScopeCluster
+		routes[i].Scope = cmp.Or(routes[i].Scope, server.ScopeCluster)
 	}
 	return routes
 }
@@ -147,7 +153,8 @@ func (h *handlers) crossClusterRoutes() []server.Route {
 				},
 				Params: []string{
 					"after=0: only events with a higher index", "cluster: only events of this cluster",
-					"limit=200: default 200, maximum 1000", "follow=true: stream JSON lines or, by Accept, server-sent events",
+					server.SinceDoc, "limit=200: default 200, or all with since",
+					"follow=true: stream JSON lines or, by Accept, server-sent events",
 				},
 			},
 		},
@@ -165,9 +172,11 @@ func (h *handlers) hostRoutes() []server.Route {
 		}},
 		{Method: "POST", Path: "/hosts/{name}/drain", Role: model.Admin, Handler: h.setDrained(true), Doc: server.Doc{
 			ID: "drainHost", Summary: "Move the instances of a host to other hosts", Response: api.ChangeResult{},
+			Params: []string{server.DryRunDoc},
 		}},
 		{Method: "POST", Path: "/hosts/{name}/undrain", Role: model.Admin, Handler: h.setDrained(false), Doc: server.Doc{
 			ID: "undrainHost", Summary: "Allow instances on a drained host again", Response: api.ChangeResult{},
+			Params: []string{server.DryRunDoc},
 		}},
 		{Method: "PUT", Path: "/hosts/{name}/reboot", Role: model.Admin, Handler: h.planReboot(true), Doc: server.Doc{
 			ID: "planReboot", Summary: "Keep a host's instances until it has booted again", Response: api.ChangeResult{},
@@ -177,7 +186,7 @@ func (h *handlers) hostRoutes() []server.Route {
 		}},
 		{Method: "DELETE", Path: "/hosts/{name}", Role: model.Admin, Handler: h.removeHost, Doc: server.Doc{
 			ID: "removeHost", Summary: "Remove a stopped host that has no instances", Response: api.ChangeResult{},
-			Params: []string{"discardWAL=true: give up WAL that the host has failed to archive"},
+			Params: []string{"discardWAL=true: give up WAL that the host has failed to archive", server.DryRunDoc},
 		}},
 		{
 			Method: "POST", Path: "/hosts/{name}/replaced", Role: model.Admin, Handler: server.WithBody(h.replaceHost),
@@ -196,6 +205,7 @@ func (h *handlers) hostRoutes() []server.Route {
 				ID: "recoverServers", Summary: "Recover from a permanent loss of Raft quorum", Request: api.RecoverRequest{},
 				Response:    api.ChangeResult{},
 				Description: "Must be sent to the named server, which starts a new Raft group from its local state.",
+				Params:      []string{server.DryRunDoc},
 			},
 		},
 	}
@@ -212,12 +222,12 @@ func (h *handlers) installationRoutes() []server.Route {
 		}},
 		{Method: "PUT", Path: "/settings/{key}", Role: model.Admin, Handler: h.putSetting, Doc: server.Doc{
 			ID: "putSetting", Summary: "Store a setting", Request: new(any), Response: api.Setting{},
-			Params: []string{"revision=0: expected revision; 0 for a new setting", server.ConfirmDoc},
+			Params: []string{"revision=0: expected revision; 0 for a new setting", server.ConfirmDoc, server.DryRunDoc},
 		}},
 		{Method: "GET", Path: "/audit", Role: model.Admin, Handler: h.listAuditEntries, OnServer: true, Doc: server.Doc{
 			ID: "listAuditEntries", Summary: "List the most recent audit entries", Response: api.AuditLog{},
 			Params: []string{
-				"limit=200: default 200, maximum 10000", "cluster: only entries about this cluster",
+				server.SinceDoc, "limit=200: default 200, or all with since", "cluster: only entries about this cluster",
 				"caller: only those of this caller",
 			},
 		}},
@@ -226,11 +236,13 @@ func (h *handlers) installationRoutes() []server.Route {
 		}},
 		{Method: "PUT", Path: "/ca", Role: model.Admin, Handler: server.WithBody(h.setCA), Doc: server.Doc{
 			ID: "setCA", Summary: "Replace the intermediate CA", Request: api.CAKey{}, Response: api.ChangeResult{},
+			Params: []string{server.DryRunDoc},
 		}},
 		{
 			Method: "DELETE", Path: "/certificates/{fingerprint}", Role: model.Admin, Handler: h.revokeCertificate,
 			Doc: server.Doc{
 				ID: "revokeCertificate", Summary: "Revoke a certificate by its hexadecimal SHA-256", Response: api.ChangeResult{},
+				Params: []string{server.DryRunDoc},
 			},
 		},
 		{
@@ -245,6 +257,7 @@ func (h *handlers) installationRoutes() []server.Route {
 			MaxBody: maxSnapshotBody,
 			Doc: server.Doc{
 				ID: "restoreSnapshot", Summary: "Restore the replicated state", Request: snapshot, Response: api.ChangeResult{},
+				Params: []string{server.DryRunDoc},
 			},
 		},
 		{Method: "GET", Path: "/version", Role: server.Anonymous, Handler: h.version, Doc: server.Doc{

@@ -116,6 +116,6 @@ func (h *handlers) recoverGroup(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return server.WriteChanged(w, index,
-		h.Config.Name+" is starting a new Raft group from its local state; other hosts will join when reachable")
+	message := h.Config.Name + " is starting a new Raft group from its local state; other hosts will join when reachable"
+	return server.WriteResult(w, r, index, api.ChangeResult{Changed: true, Message: message})
 }

@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/dryrun"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/raftstore"
@@ -61,17 +62,27 @@ func (h *handlers) putSetting(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	old, exists := view.State.Setting(key)
+	if exists && old.Value == string(value) && (revision == nil || *revision == old.Revision) {
+		server.SetUnchanged(r.Context())
+		return server.WriteJSON(w, view.Meta, api.Setting{Meta: view.Meta, Key: key, Value: body, Revision: old.Revision})
+	}
+
 	changed := map[string]string{key: string(value)}
 	if err := h.Features.Secrets.CheckSettings(r.Context(), h.Store, view.State, changed); err != nil {
 		return err
 	}
 
-	server.SetAuditChanges(r.Context(), []api.Change{{Path: key, From: view.State.SettingValue(key), To: string(value)}})
+	server.SetAuditChanges(r.Context(), []api.Change{{Path: key, From: old.Value, To: string(value)}})
 	put := raftstore.PutSetting{Key: key, Value: string(value), Expect: revision}
 	index, err := server.Commit(r.Context(), h.Store, put)
 	if err != nil {
 		return err
 	}
-	m := api.Meta{Index: index}
-	return server.WriteJSON(w, m, api.Setting{Meta: m, Key: key, Value: body, Revision: index})
+
+	out := api.Setting{Meta: api.Meta{Index: index}, Key: key, Value: body, Revision: index, Changed: true}
+	if dryrun.Is(r.Context()) {
+		out.Revision = old.Revision
+	}
+	return server.WriteJSON(w, out.Meta, out)
 }

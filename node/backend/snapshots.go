@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/node/server"
 )
 
@@ -54,5 +55,5 @@ func (h *handlers) restoreSnapshot(w http.ResponseWriter, r *http.Request) error
 		message += fmt.Sprintf("; warning: this server cannot decrypt %d passwords and secrets; add the secret key of "+
 			"the newest recovery kit to secret.key on all servers (that in data_dir, if any), and restart them", n)
 	}
-	return server.WriteChanged(w, h.Store.State().Index(), message)
+	return server.WriteResult(w, r, h.Store.State().Index(), api.ChangeResult{Changed: true, Message: message})
 }

@@ -22,7 +22,8 @@ func TestWhoMayCallPeerMethods(t *testing.T) {
 		peer.ServersOnly: {
 			"advice.facts", "check-hosts", "checkpoint", "initdb-options", "inspect-source", "installation", "instance-deleted",
 			"instance-stopped", "leftovers.list", "leftovers.remove", "maintenance", "mark-repository",
-			"parameters", "preflight-address", "preflight-member", "preflight-recover", "preview-online-upgrade",
+			"parameters", "plan-request",
+			"preflight-address", "preflight-member", "preflight-recover", "preview-online-upgrade",
 			"preview-parameters", "prewarm.list", "prewarm.load", "probe-address", "probe-port",
 			"probe-source", "profile", "reconcile", "reload", "request", "restore-build", "restore-room",
 			"resume-replay", "secret-keys", "upgrade-probe",

@@ -143,6 +143,11 @@ func (f Forwarder) Handler(routes []Route, hostOf func(*x509.Certificate) string
 				return model.Errorf(model.CodeUnavailable, "instance %s is not on host %s", name, f.Host).
 					WithHint("its daemon may have just started; try again")
 			}
+
+			r, err := server.ReadDryRun(r, route.Doc)
+			if err != nil {
+				return err
+			}
 			return route.Handler(deadlineWriter{w}, r, instance)
 		}
 		mux.Handle(route.Method+" "+Path+"{name}"+route.Path, peer.RelayHandler(serve, hostOf))

@@ -48,6 +48,19 @@ func NewClusterTracker(now time.Duration) *ClusterTracker {
 	return &ClusterTracker{since: now, members: map[model.Incarnation]*memberTracker{}}
 }
 
+// Clone returns a tracker with the same knowledge, whose observations do not affect t.
+func (t *ClusterTracker) Clone() *ClusterTracker {
+	other := *t
+	other.crashes = slices.Clone(t.crashes)
+	other.members = map[model.Incarnation]*memberTracker{}
+	for incarnation, p := range t.members {
+		member := *p
+		member.removals = slices.Clone(p.removals)
+		other.members[incarnation] = &member
+	}
+	return &other
+}
+
 // Observe records the state in v and fills in the derived fields of v and its members.
 func (t *ClusterTracker) Observe(v *View, now time.Duration) {
 	l := v.Leadership

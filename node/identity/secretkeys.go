@@ -10,6 +10,7 @@ import (
 
 	"filippo.io/age"
 
+	"github.com/pgctl/pgctl/internal/dryrun"
 	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/peer"
@@ -100,12 +101,17 @@ func (k *SecretKeys) exchange(ctx context.Context, keys raftstore.SecretKeys) (s
 
 // Prepare generates a key and has a majority of the servers save it. It returns the command that puts it into use. It
 // fails if the local key file cannot be written, and with CodeUnavailable if no majority has saved the key. The old key
-// then stays in use, and the call may be repeated.
+// then stays in use, and the call may be repeated. A dry run saves the key nowhere.
 func (k *SecretKeys) Prepare(ctx context.Context) (raftstore.Command, error) {
 	key, err := age.GenerateX25519Identity()
 	if err != nil {
 		return nil, err
 	}
+	use := raftstore.SetSecretKey{ID: key.Recipient().String()}
+	if dryrun.Is(ctx) {
+		return use, nil
+	}
+
 	if err := k.add(raftstore.SecretKeys{key}); err != nil {
 		return nil, err
 	}
@@ -114,7 +120,7 @@ func (k *SecretKeys) Prepare(ctx context.Context) (raftstore.Command, error) {
 		return nil, model.Errorf(model.CodeUnavailable, "no majority of the servers has saved the new key: %v",
 			errors.Join(errs...)).WithHint("the old key is still in use; see pgctl system raft list")
 	}
-	return raftstore.SetSecretKey{ID: key.Recipient().String()}, nil
+	return use, nil
 }
 
 // Controller returns the host controller that makes this server use the key that the store names.

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pgctl/pgctl/internal/dryrun"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/service"
@@ -20,7 +21,7 @@ const (
 )
 
 // Recover restarts this server as the only member of a new Raft group, after quorum has been lost permanently. It
-// returns the last applied index. As confirmation, lost must name all other members.
+// returns the last applied index. As confirmation, lost must name all other members. A dry run only checks.
 //
 // Recover returns CodeRefused if a reachable server has newer state, if a majority of the voters is reachable, or if
 // any host has recently been in contact with a Raft leader. It returns CodeConflict if lost names other servers.
@@ -83,6 +84,9 @@ func (g *Group) Recover(ctx context.Context, lost []string) (uint64, error) {
 			host.Name, ago.Round(time.Millisecond), local.Name).WithHint("if quorum was lost just now, try again")
 	}
 
+	if dryrun.Is(ctx) {
+		return local.Applied, nil
+	}
 	if err := raftstore.RequestRecovery(g.Config.RaftDir()); err != nil {
 		return 0, err
 	}

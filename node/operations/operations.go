@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/dryrun"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/node/service"
@@ -40,13 +41,13 @@ func Withdraw(*raftstore.State, model.Operation) ([]raftstore.Command, error) { 
 type Kinds map[model.OperationKind]Kind
 
 // Start commits op together with the commands that set its work in motion and the request's audit entry, and returns
-// it as stored. It fails with model.CodeConflict if another operation excludes it.
+// it as stored. It fails with model.CodeConflict if another operation excludes it. A dry run returns op as it is.
 func Start(
 	ctx context.Context, store server.Store, op model.Operation, commands ...raftstore.Command,
 ) (model.Operation, error) {
 	all := append([]raftstore.Command{raftstore.StartOperation{Operation: op}}, commands...)
 	index, err := server.Commit(ctx, store, all...)
-	if err != nil {
+	if err != nil || dryrun.Is(ctx) {
 		return op, err
 	}
 

@@ -1,6 +1,7 @@
 package operations
 
 import (
+	"fmt"
 	"net/http"
 	"slices"
 	"strconv"
@@ -24,6 +25,7 @@ func Routes(store server.Store, kinds Kinds) []server.Route {
 		}},
 		{Method: "POST", Path: "/operations/{id}/cancel", Role: model.Operator, Handler: h.cancel, Doc: server.Doc{
 			ID: "cancelOperation", Summary: "Cancel an operation", Response: api.OperationResult{},
+			Params: []string{server.DryRunDoc},
 		}},
 	}
 
@@ -85,7 +87,11 @@ func (h handlers) get(w http.ResponseWriter, r *http.Request, view server.View) 
 }
 
 func (h handlers) cancel(w http.ResponseWriter, r *http.Request) error {
-	state := h.store.State()
+	view, err := server.CurrentView(r.Context(), true)
+	if err != nil {
+		return err
+	}
+	state := view.State
 	op, err := find(r, state)
 	if err != nil {
 		return err
@@ -94,7 +100,9 @@ func (h handlers) cancel(w http.ResponseWriter, r *http.Request) error {
 
 	switch {
 	case !op.Active():
-		return model.Errorf(model.CodeConflict, "%s has already ended: %s", op, op.Phase)
+		server.SetUnchanged(r.Context())
+		message := fmt.Sprintf("%s has already ended: %s", op, op.Phase)
+		return server.WriteJSON(w, view.Meta, api.OperationResult{Meta: view.Meta, Operation: op, Message: message})
 	case h.kinds[op.Kind].Cancel == nil:
 		return model.Errorf(model.CodeRefused, "%s cannot be canceled once it has been accepted", op)
 	}
@@ -116,5 +124,5 @@ func (h handlers) cancel(w http.ResponseWriter, r *http.Request) error {
 
 	meta := api.Meta{Index: index}
 	op, _ = h.store.State().Operation(op.ID)
-	return server.WriteJSON(w, meta, api.OperationResult{Meta: meta, Operation: op})
+	return server.WriteJSON(w, meta, api.OperationResult{Meta: meta, Operation: op, Changed: true})
 }

@@ -39,7 +39,7 @@ func TestRoutes(t *testing.T) {
 		{"viewer", "GET", "/v1/operations?cluster=shop&active=true", 200, `"kind":"dump"`},
 		{"viewer", "GET", "/v1/operations/x", 400, "is not the number"},
 		{"owner", "POST", one + "/cancel", 200, `"message":"canceled by owner"`},
-		{"owner", "POST", one + "/cancel", 409, "has already ended"},
+		{"owner", "POST", one + "/cancel", 200, "has already ended"},
 		{"owner", "GET", "/v1/operations?cluster=shop&active=true", 200, `"operations":[]`},
 	} {
 		w := apitest.DoWithAuth(h, "Bearer "+server.TokenPrefix+step.caller, step.method, step.path, "")

@@ -31,7 +31,7 @@ func Routes(store server.Store, checks Checks) []server.Route {
 		}},
 		{Method: "DELETE", Path: "/secrets/{name}", Role: model.Operator, Handler: h.delete, Doc: server.Doc{
 			ID: "deleteSecret", Summary: "Delete a secret that nothing needs", Response: api.ChangeResult{},
-			Params: []string{team[0], server.ConfirmDoc},
+			Params: []string{team[0], server.ConfirmDoc, server.DryRunDoc},
 		}},
 	}
 
@@ -159,13 +159,26 @@ func (h handlers) delete(w http.ResponseWriter, r *http.Request) error {
 		}
 	}
 
-	state := h.store.State()
+	view, err := server.CurrentView(r.Context(), true)
+	if err != nil {
+		return err
+	}
+	state := view.State
 	_, stored := state.NamedSecret(ref.Owner, ref.Name)
 	if a, ok := findAccount(state, ref); ok && !stored {
 		return model.Errorf(model.CodeRefused, "secret %s is the password of role %s in cluster %s",
 			ref.Name, a.own.User, a.own.Cluster).WithHint("it is deleted when the cluster is purged")
 	}
-	if users := h.checks.users(state, true)[ref]; stored && len(users) > 0 {
+	if !stored {
+		var names []string
+		for s := range state.NamedSecrets() {
+			if s.Owner == ref.Owner {
+				names = append(names, s.Name)
+			}
+		}
+		return server.WriteUnchanged(w, r, view, server.Gone("secret", ref.Name, names)+otherOwner(r, state, ref))
+	}
+	if users := h.checks.users(state, true)[ref]; len(users) > 0 {
 		return model.Errorf(model.CodeRefused, "secret %s is used by %s", ref, strings.Join(users, ", ")).
 			WithHint("remove the reference first; a cluster uses its secrets until it is purged or their backups expire")
 	}
@@ -177,8 +190,18 @@ func (h handlers) delete(w http.ResponseWriter, r *http.Request) error {
 		raftstore.DeleteNamedSecret{Owner: ref.Owner, Name: ref.Name})
 }
 
+// otherOwner returns a clause about a namesake of a missing secret, in case the caller has forgotten its team, or "".
+func otherOwner(r *http.Request, state *raftstore.State, missing Ref) string {
+	for s := range state.NamedSecrets() {
+		if s.Name == missing.Name && server.MayAccess(server.CallerFrom(r.Context()), string(s.Owner)) {
+			return " (one of that name belongs to " + s.Owner.Describe() + ")"
+		}
+	}
+	return ""
+}
+
 func (h handlers) put(w http.ResponseWriter, r *http.Request, request api.SecretsRequest) error {
-	view, err := server.ReadView(r, "")
+	view, err := server.CurrentView(r.Context(), !request.DryRun)
 	if err != nil {
 		return err
 	}
@@ -204,6 +227,9 @@ func (h handlers) put(w http.ResponseWriter, r *http.Request, request api.Secret
 	}
 
 	out := api.SecretsResult{Meta: view.Meta, Secrets: b.plans}
+	if len(b.commands) == 0 {
+		server.SetUnchanged(r.Context())
+	}
 	if !request.DryRun && len(b.commands) > 0 {
 		index, err := server.Commit(r.Context(), h.store, b.commands...)
 		if err != nil {

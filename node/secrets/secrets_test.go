@@ -116,7 +116,7 @@ func TestRoutes(t *testing.T) {
 		{"rival", "GET", "/" + appSecret, "", 404, "does not exist"},
 		{"rival", "POST", "", putBody("acme", "s3", "key", "x"), 403, "restricted"},
 		{"rival", "POST", "", putBody("", appSecret, "password", "x"), 200, `"team":"rival"`},
-		{"rival", "DELETE", "/s3", "", 404, "does not exist"},
+		{"rival", "DELETE", "/s3", "", 200, `there is no secret \"s3\""`},
 		{"ops", "POST", "", putBody("", "shared", "key", value), 200, "create"},
 		{"acme-admin", "POST", "", putBody("_installation", "global", "key", value), 403, "restricted"},
 		{"ops", "POST", "", putBody("_installation", "global", "key", value), 403, "admin"},

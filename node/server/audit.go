@@ -32,6 +32,7 @@ type requestInfo struct {
 	entry     model.AuditEntry
 	audited   bool   // the request belongs in the audit log
 	recorded  bool   // the handler has claimed the entry
+	unchanged bool   // see SetUnchanged
 	internal  bool   // see WithCaller
 	operation string // see SetAuditOperation
 
@@ -68,7 +69,7 @@ func claimAuditEntry(ctx context.Context, outcome string) (model.AuditEntry, boo
 // Commit applies commands atomically with the audit entry of the request in ctx, and returns the index of the change.
 // It waits for the change to reach the local state, so that a client can read its own writes. It fails like
 // [raftstore.Store.Apply]. If ctx ends during the wait, it returns the index and the context's error, and the change
-// stands.
+// stands. In a dry run it only tries the commands.
 func Commit(ctx context.Context, store Store, commands ...raftstore.Command) (uint64, error) {
 	if err := RequireQuorum(ctx); err != nil {
 		return 0, err
@@ -252,6 +253,9 @@ func SetAuditOperation(ctx context.Context, operation string) {
 // SetAudited decides whether the request in ctx belongs in the audit log, for routes that may change nothing.
 func SetAudited(ctx context.Context, audited bool) { requestInfoFrom(ctx).audited = audited }
 
+// SetUnchanged notes in the audit entry of the request in ctx that the requested state already held.
+func SetUnchanged(ctx context.Context) { requestInfoFrom(ctx).unchanged = true }
+
 // truncate limits client-supplied text to maxDetail bytes.
 func truncate(text string) string { return strings.ToValidUTF8(text[:min(len(text), maxDetail)], "") }
 
@@ -266,6 +270,9 @@ func (s *server) finishAudit(w http.ResponseWriter, info *requestInfo, err error
 
 	entry := info.entry
 	entry.Outcome = model.AuditDone
+	if info.unchanged {
+		entry.Outcome = model.AuditUnchanged
+	}
 	if err != nil {
 		entry.Outcome = string(model.CodeOf(err))
 		entry.Changes = nil

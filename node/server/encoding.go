@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"math"
 	"net/http"
 	"strconv"
+	"time"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/untrusted"
@@ -74,6 +76,30 @@ func ParseUint(text, name string) (uint64, error) {
 	return value, nil
 }
 
+// SinceDoc describes the parameter since of [ReadRecent] in Doc.Params.
+const SinceDoc = "since=2h: an RFC 3339 time, or a duration before now"
+
+// ReadRecent parses the query parameters since and limit. The default limit applies only if neither is given. It fails
+// with model.CodeInvalid at the one that is malformed.
+func ReadRecent(r *http.Request, defaultLimit int) (since time.Time, limit int, err error) {
+	const unlimited = math.MaxInt32
+
+	limit = defaultLimit
+	if text := r.URL.Query().Get("since"); text != "" {
+		limit = unlimited
+		since, err = model.ParsePastTime(text, "since", time.Now().UTC())
+		if err != nil {
+			return since, 0, err
+		}
+	}
+
+	given, err := ParseUint(r.URL.Query().Get("limit"), "limit")
+	if given > 0 {
+		limit = int(min(given, unlimited))
+	}
+	return since, limit, err
+}
+
 // WriteJSON sends body with status 200, and m in the response headers. It fails only if body cannot be encoded, and has
 // then sent nothing. A client that has disconnected is no error.
 func WriteJSON(w http.ResponseWriter, m api.Meta, body any) error {
@@ -91,7 +117,7 @@ func WriteJSON(w http.ResponseWriter, m api.Meta, body any) error {
 // handlers to return.
 func WriteChanged(w http.ResponseWriter, index uint64, message string) error {
 	m := api.Meta{Index: index}
-	return WriteJSON(w, m, api.ChangeResult{Meta: m, Message: message})
+	return WriteJSON(w, m, api.ChangeResult{Meta: m, Changed: true, Message: message})
 }
 
 // SetHeaders sets the headers that every successful response has.

@@ -3,6 +3,7 @@ package server
 import (
 	"net/http"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -35,5 +36,5 @@ func CommitChange(w http.ResponseWriter, r *http.Request, s Store, message strin
 	if err != nil {
 		return err
 	}
-	return WriteChanged(w, index, message)
+	return WriteResult(w, r, index, api.ChangeResult{Changed: true, Message: message})
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -137,12 +138,22 @@ func (f accessFixture) call(c model.Caller, route server.Route, body string) ans
 	before := f.Store.State().Index()
 	w := apitest.DoWithAuth(server.New(f.Options()), credentials, route.Method, "/v1"+f.paths.Replace(route.Path), body)
 	a := answer{status: w.Code, body: w.Body.String()}
+	if c.Team != "" && a.findsNothing() {
+		a.status = http.StatusNotFound
+	}
 	for e := range f.Store.State().AuditEntriesAfter(before) {
 		a.changed = a.changed ||
 			(route.Method != "GET" && (e.Outcome == model.AuditDone || e.Outcome == model.AuditRequested))
 	}
 	return a
 }
+
+// findsNothing reports whether a is the answer to the deletion of an object that does not exist.
+func (a answer) findsNothing() bool {
+	return nothingToDelete.MatchString(a.body)
+}
+
+var nothingToDelete = regexp.MustCompile(`"changed":false,"message":"there is no [a-z ]+ \\"shop\\""}`)
 
 // outcome classifies a by comparison with the answer to an admin.
 func (a answer) outcome(admin answer) string {

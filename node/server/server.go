@@ -10,6 +10,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/dryrun"
 	"github.com/pgctl/pgctl/internal/share"
 	"github.com/pgctl/pgctl/model"
 )
@@ -125,7 +126,8 @@ func (s *server) serve(w http.ResponseWriter, r *http.Request, route Route, info
 	if err := authorize(info.caller, route.Role, route.Scope); err != nil {
 		return err
 	}
-	if err := checkDryRun(r, route); err != nil {
+	r, err := ReadDryRun(r, route.Doc)
+	if err != nil {
 		return err
 	}
 
@@ -153,6 +155,9 @@ func (s *server) serve(w http.ResponseWriter, r *http.Request, route Route, info
 		return err
 	}
 
+	if dryrun.Is(ctx) {
+		info.audited = false
+	}
 	if route.AuditReads {
 		held := &auditedWriter{ResponseWriter: w, ctx: ctx}
 		err = route.Handler(held, r)
@@ -162,15 +167,6 @@ func (s *server) serve(w http.ResponseWriter, r *http.Request, route Route, info
 		return route.Handler(w, r)
 	}
 	return s.whileAllowed(w, r, route)
-}
-
-// checkDryRun refuses a change that the caller takes for a dry run, on a route that would ignore the parameter.
-func checkDryRun(r *http.Request, route Route) error {
-	known := slices.ContainsFunc(route.Doc.Params, func(param string) bool { return strings.HasPrefix(param, "dryRun=") })
-	if r.Method != http.MethodGet && !known && r.URL.Query().Has("dryRun") {
-		return model.Invalid("dryRun", "this route has no such query parameter; nothing was changed")
-	}
-	return nil
 }
 
 // nearestPath returns the valid path that path is probably a misspelling of, or "". It considers patterns

@@ -4,6 +4,7 @@ import (
 	"context"
 	"iter"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/pgctl/pgctl/api"
@@ -51,28 +52,30 @@ func (v View) Clusters() iter.Seq[*model.Cluster] {
 // Events is like [raftstore.State.Events], but applies limit after filtering. The events of hosts and settings are
 // visible to all teams.
 func (v View) Events(after uint64, cluster string, limit int) []model.Event {
-	filter := raftstore.EventFilter{Cluster: cluster, AfterIndex: after}
 	if v.caller.Team == "" {
-		filter.Limit = limit
-		return v.State.Events(filter)
+		return v.State.Events(raftstore.EventFilter{Cluster: cluster, AfterIndex: after, Limit: limit})
 	}
+	events, _ := v.EventsSince(time.Time{}, after, cluster, limit)
+	return events
+}
 
-	var visible []model.Event
-	for _, e := range v.State.Events(filter) {
-		if v.seesEvent(&e) {
-			visible = append(visible, e)
-		}
-	}
+// EventsSince is like [View.Events] without the events before since. It also counts those that limit has left out.
+func (v View) EventsSince(since time.Time, after uint64, cluster string, limit int) (_ []model.Event, omitted int) {
+	all := v.State.Events(raftstore.EventFilter{Cluster: cluster, AfterIndex: after})
+	visible := slices.DeleteFunc(all, func(e model.Event) bool {
+		return e.At.Before(since) || (v.caller.Team != "" && !v.seesEvent(&e))
+	})
 
 	if after == 0 {
-		return visible[max(0, len(visible)-limit):]
+		omitted = max(0, len(visible)-limit)
+		return visible[omitted:], omitted
 	}
 	for n := limit; n < len(visible); n++ {
 		if visible[n].Index != visible[n-1].Index {
-			return visible[:n]
+			return visible[:n], len(visible) - n
 		}
 	}
-	return visible
+	return visible, 0
 }
 
 // seesEvent decides for a caller with a team. The events of a cluster go with it to another team, and stay with their

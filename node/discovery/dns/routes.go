@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"reflect"
 	"regexp"
 	"slices"
 	"strconv"
@@ -36,9 +37,11 @@ func routes(store server.Store) []server.Route {
 		{Method: "PUT", Path: "/dns/updates", Role: model.Admin, Handler: server.WithBody(h.enableUpdates), Doc: server.Doc{
 			ID: "enableDNSUpdates", Summary: "Send the DNS names to an external server (RFC 2136), after a trial update",
 			Request: api.DNSUpdates{}, Response: api.ChangeResult{},
+			Params: []string{server.DryRunDoc},
 		}},
 		{Method: "DELETE", Path: "/dns/updates", Role: model.Admin, Handler: h.disableUpdates, Doc: server.Doc{
 			ID: "disableDNSUpdates", Summary: "Stop sending updates, but leave the records", Response: api.ChangeResult{},
+			Params: []string{server.DryRunDoc},
 		}},
 	}
 }
@@ -62,7 +65,8 @@ func (h handlers) list(w http.ResponseWriter, r *http.Request, view server.View)
 	return server.WriteJSON(w, view.Meta, out)
 }
 
-// enableUpdates stores the server and key after a trial update has succeeded.
+// enableUpdates stores the server and key after a trial update has succeeded. That update changes no record, so a dry
+// run sends it too.
 func (h handlers) enableUpdates(w http.ResponseWriter, r *http.Request, request api.DNSUpdates) error {
 	server.SetAuditDetail(r.Context(), map[string]string{"server": request.Server, "keyName": request.KeyName})
 	next, err := newUpdateServer(request)
@@ -70,7 +74,11 @@ func (h handlers) enableUpdates(w http.ResponseWriter, r *http.Request, request 
 		return err
 	}
 
-	state := h.store.State()
+	view, err := server.CurrentView(r.Context(), true)
+	if err != nil {
+		return err
+	}
+	state := view.State
 	next.Owner = cmp.Or(request.Owner, owner(state))
 	if next.Owner == "" {
 		next.Owner = strings.ToLower(rand.Text())
@@ -91,6 +99,9 @@ func (h handlers) enableUpdates(w http.ResponseWriter, r *http.Request, request 
 			WithHint("check the key, the server's update policy and the setting %s", names.SettingZone)
 	}
 
+	if h.isStored(state, next, request.Secret) {
+		return server.WriteUnchanged(w, r, view, "names in "+origin+" are already sent to "+next.Address)
+	}
 	message := "names in " + origin + " are now sent to " + next.Address
 	if s.negativeTTL > time.Minute {
 		message += fmt.Sprintf("\nwarning: a name that is looked up before it exists stays hidden for %s; lower the "+
@@ -99,8 +110,27 @@ func (h handlers) enableUpdates(w http.ResponseWriter, r *http.Request, request 
 	return h.save(w, r, next, message)
 }
 
+// isStored compares the secrets as plain text, since no two encryptions are the same.
+func (h handlers) isStored(state *raftstore.State, next updateServer, secret string) bool {
+	current, _ := parseUpdateServer(state.SettingValue(names.SettingUpdates))
+	next.Secret = current.Secret
+	if !reflect.DeepEqual(current, next) {
+		return false
+	}
+	plain, err := h.store.Decrypt(current.Secret)
+	return err == nil && string(plain) == secret
+}
+
 func (h handlers) disableUpdates(w http.ResponseWriter, r *http.Request) error {
-	return h.save(w, r, updateServer{Owner: owner(h.store.State())},
+	view, err := server.CurrentView(r.Context(), true)
+	if err != nil {
+		return err
+	}
+	current, _ := parseUpdateServer(view.State.SettingValue(names.SettingUpdates))
+	if current.Address == "" {
+		return server.WriteUnchanged(w, r, view, "DNS updates are already disabled")
+	}
+	return h.save(w, r, updateServer{Owner: current.Owner},
 		"DNS updates are disabled; records that were already sent remain on the server")
 }
 

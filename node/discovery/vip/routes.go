@@ -25,9 +25,11 @@ func routes(store server.Store) []server.Route {
 		{Method: "POST", Path: "/vip-pools", Role: model.Admin, Handler: server.WithBody(h.add), Doc: server.Doc{
 			ID: "addVirtualIPPool", Summary: "Reserve a range of addresses for virtual IPs", Request: api.VirtualIPPoolRequest{},
 			Response: api.ChangeResult{},
+			Params:   []string{server.DryRunDoc},
 		}},
 		{Method: "DELETE", Path: "/vip-pools/{name}", Role: model.Admin, Handler: h.remove, Doc: server.Doc{
 			ID: "removeVirtualIPPool", Summary: "Remove a pool that has no allocated address", Response: api.ChangeResult{},
+			Params: []string{server.DryRunDoc},
 		}},
 	}
 }
@@ -68,16 +70,36 @@ func (h handlers) list(w http.ResponseWriter, _ *http.Request, view server.View)
 
 func (h handlers) add(w http.ResponseWriter, r *http.Request, request api.VirtualIPPoolRequest) error {
 	server.SetAuditDetail(r.Context(), request)
-	pool, err := newPool(request, slices.Collect(h.store.State().Hosts()))
+	view, err := server.CurrentView(r.Context(), true)
 	if err != nil {
 		return err
 	}
-	return server.CommitChange(w, r, h.store, "pool "+pool.Name+" provides "+pool.First+"-"+pool.Last+" in "+pool.Subnet,
-		raftstore.AddVirtualIPPool{Pool: pool})
+	pool, err := newPool(request, slices.Collect(view.State.Hosts()))
+	if err != nil {
+		return err
+	}
+
+	message := "pool " + pool.Name + " provides " + pool.First + "-" + pool.Last + " in " + pool.Subnet
+	if slices.Contains(slices.Collect(view.State.VirtualIPPools()), pool) {
+		return server.WriteUnchanged(w, r, view, message)
+	}
+	return server.CommitChange(w, r, h.store, message, raftstore.AddVirtualIPPool{Pool: pool})
 }
 
 func (h handlers) remove(w http.ResponseWriter, r *http.Request) error {
+	view, err := server.CurrentView(r.Context(), true)
+	if err != nil {
+		return err
+	}
+
+	var names []string
+	for p := range view.State.VirtualIPPools() {
+		names = append(names, p.Name)
+	}
 	name := r.PathValue("name")
+	if !slices.Contains(names, name) {
+		return server.WriteUnchanged(w, r, view, server.Gone("pool", name, names))
+	}
 	return server.CommitChange(w, r, h.store, "pool "+name+" is removed", raftstore.RemoveVirtualIPPool{Name: name})
 }
 

@@ -235,6 +235,7 @@ func (h handlers) prune(w http.ResponseWriter, r *http.Request) error {
 	}
 
 	out := api.BackupSeriesList{Meta: view.Meta, Series: describeSeries(view.State, selected)}
+	server.SetAudited(r.Context(), !request.DryRun)
 	if !request.DryRun && len(commands) > 0 {
 		out.Index, err = server.Commit(r.Context(), h.store, commands...)
 		if err != nil {

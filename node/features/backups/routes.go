@@ -22,18 +22,22 @@ func routes(store server.Store, peers *peer.Client, live func(cluster string) []
 		{Method: "POST", Path: "/backups", Role: model.Operator, Handler: h.submit(model.OpBackup), Doc: server.Doc{
 			ID: "createBackup", Summary: "Start a base backup", Response: api.OperationResult{},
 			Params: []string{
+				server.DryRunDoc,
 				"mode: full shares no block with earlier backups, and keep never expires",
 				"repository: first, which is the default, or second",
 			},
 		}},
 		{Method: "POST", Path: "/backups/{id}/verify", Role: model.Operator, Handler: verify, Doc: server.Doc{
 			ID: "verifyBackup", Summary: "Start a restore drill", Response: api.OperationResult{},
+			Params: []string{server.DryRunDoc},
 		}},
 		{Method: "DELETE", Path: "/backups/{id}", Role: model.Operator, Handler: remove, Doc: server.Doc{
 			ID: "deleteBackup", Summary: "Start deleting a backup", Response: api.OperationResult{},
+			Params: []string{server.DryRunDoc},
 		}},
 		{Method: "POST", Path: "/dumps", Role: model.Operator, Handler: h.submit(model.OpDump), Doc: server.Doc{
 			ID: "createLogicalBackup", Summary: "Start a logical backup", Response: api.OperationResult{},
+			Params: []string{server.DryRunDoc},
 		}},
 		{Method: "POST", Path: "/restore", Role: model.Operator, Handler: server.WithBody(h.restore), Doc: server.Doc{
 			ID: "restoreCluster", Summary: "Plan, start, cancel or undo a restore in place", Request: api.RestoreRequest{},
@@ -112,7 +116,11 @@ func findCluster(state *raftstore.State, name string) (model.Cluster, error) {
 // submit starts an operation. One that is running does not answer the request, since it may lack the latest commits.
 func (h handlers) submit(kind model.OperationKind) server.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) error {
-		state := h.store.State()
+		view, err := server.CurrentView(r.Context(), true)
+		if err != nil {
+			return err
+		}
+		state := view.State
 		c, err := findCluster(state, r.PathValue("name"))
 		if err != nil {
 			return err
@@ -141,6 +149,11 @@ func (h handlers) submit(kind model.OperationKind) server.HandlerFunc {
 		case c.Spec.Standby.Enabled():
 			return model.Errorf(model.CodeRefused, "%s is a standby cluster; its backups begin once it is promoted", c.Name)
 		}
+		if out, holds := deletionHolds(state, &c, op); holds {
+			server.SetUnchanged(r.Context())
+			out.Meta = view.Meta
+			return server.WriteJSON(w, out.Meta, out)
+		}
 		if err := checkListed(state, &c, op); err != nil {
 			return err
 		}
@@ -149,9 +162,28 @@ func (h handlers) submit(kind model.OperationKind) server.HandlerFunc {
 		if err != nil {
 			return err
 		}
-		meta := api.Meta{Index: op.Revision}
-		return server.WriteJSON(w, meta, api.OperationResult{Meta: meta, Operation: op})
+		out := api.OperationResult{Meta: server.CurrentMeta(h.store), Operation: op, Changed: true}
+		return server.WriteJSON(w, out.Meta, out)
 	}
+}
+
+// deletionHolds reports whether op would delete a backup that is gone or being deleted, and returns the response.
+func deletionHolds(state *raftstore.State, c *model.Cluster, op model.Operation) (api.OperationResult, bool) {
+	if op.Kind != model.OpDeleteBackup {
+		return api.OperationResult{}, false
+	}
+	for _, other := range state.Operations(c.Name) {
+		if other.Active() && other.Kind == op.Kind && other.Target == op.Target {
+			return api.OperationResult{Operation: other, Message: "backup " + op.Target + " is already being deleted"}, true
+		}
+	}
+
+	var ids []string
+	for _, b := range c.Repository(op.Repository).State.Backups {
+		ids = append(ids, b.ID)
+	}
+	gone := model.CodeOf(checkListed(state, c, op)) == model.CodeNotFound
+	return api.OperationResult{Operation: op, Message: server.Gone("backup", op.Target, ids)}, gone
 }
 
 // checkListed returns why the backup that op names, if any, cannot be verified or deleted.

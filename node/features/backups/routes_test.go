@@ -114,7 +114,7 @@ func TestDeleteAndRestoreRequests(t *testing.T) {
 		call{"POST", "/restore", `{"undo":true}`, "cancel the pending restore"},
 	)
 	run(newStore(t, "1", "2"),
-		call{"DELETE", "/backups/3", "", "has no backup 3"},
+		call{"DELETE", "/backups/3", "", "there is no backup"},
 		call{"DELETE", "/backups/1", "", `"kind":"delete-backup"`},
 		call{"DELETE", "/backups/2", "", "waits for operation"},
 	)

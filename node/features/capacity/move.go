@@ -45,7 +45,18 @@ func StartMove(
 
 func (d Deps) startMove(w http.ResponseWriter, r *http.Request, request api.MoveRequest) error {
 	server.SetAuditDetail(r.Context(), request)
-	state := d.Store.State()
+	server.SetAudited(r.Context(), !request.DryRun)
+	view, err := server.CurrentView(r.Context(), true)
+	if err != nil {
+		return err
+	}
+	state := view.State
+	if out, holds := moveHolds(state, r.PathValue("name"), request); holds {
+		server.SetUnchanged(r.Context())
+		out.Meta = view.Meta
+		return server.WriteJSON(w, out.Meta, out)
+	}
+
 	old, ok := state.Instance(request.Instance)
 	if !ok || old.Cluster != r.PathValue("name") {
 		return model.Errorf(model.CodeNotFound, "cluster %.80s has no instance %.80q", r.PathValue("name"),
@@ -76,6 +87,7 @@ func (d Deps) startMove(w http.ResponseWriter, r *http.Request, request api.Move
 	l, _ := state.Leadership(c.Name)
 	out := api.InstanceMove{
 		Meta:        api.Meta{Index: state.Index()},
+		Changed:     !joins,
 		Instance:    old.Name,
 		From:        old.Host,
 		To:          added.Host,
@@ -109,6 +121,18 @@ func (d Deps) startMove(w http.ResponseWriter, r *http.Request, request api.Move
 		out.Operation = op.ID
 	}
 	return server.WriteJSON(w, out.Meta, out)
+}
+
+// moveHolds reports whether the instance, or the one that a move has replaced it with, is on the requested host and
+// stays there. It also returns the response.
+func moveHolds(state *raftstore.State, cluster string, request api.MoveRequest) (api.InstanceMove, bool) {
+	i, exists := state.Instance(request.Instance)
+	if !exists {
+		i, _ = state.Instance(state.MoveOf(model.Instance{Cluster: cluster, Name: request.Instance}).Instance)
+	}
+	stays := i.MoveTo == "" && i.Desired != model.DesiredRemoved
+	out := api.InstanceMove{Instance: request.Instance, From: i.Host, To: i.Host, Replacement: i.Name}
+	return out, i.Cluster == cluster && i.Host == request.To && stays
 }
 
 // TrackMove follows a move until the old instance, the operation's Target, is gone and its replacement runs.

@@ -13,6 +13,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/dryrun"
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/forward"
 	"github.com/pgctl/pgctl/node/server"
@@ -24,6 +26,9 @@ import (
 
 // maxName is the length to which PostgreSQL silently truncates a name, which would get it past the checks.
 const maxName = 63
+
+// errMissing means that there is nothing to drop.
+var errMissing = errors.New("it does not exist")
 
 // Deps holds what the handlers need.
 type Deps struct {
@@ -41,14 +46,17 @@ func routes(d Deps) []forward.Route {
 			Method: http.MethodDelete, Path: "/" + kind + "s/{" + kind + "}", Role: model.Operator, Timeout: time.Minute,
 			Doc: server.Doc{
 				ID: id, Summary: "Drop a " + kind + " that is no longer declared", Response: api.ChangeResult{},
-				Params: []string{"name: the primary instance"},
+				Params: []string{"name: the primary instance", server.DryRunDoc},
 			},
 			Handler: func(w http.ResponseWriter, r *http.Request, instance model.Instance) error {
 				name := r.PathValue(kind)
-				if err := d.drop(r.Context(), instance, kind, name); err != nil {
+				out := api.ChangeResult{Changed: true, Message: kind + " " + name + " is dropped"}
+				if err := d.drop(r.Context(), instance, kind, name); errors.Is(err, errMissing) {
+					out = api.ChangeResult{Message: d.describeMissing(r.Context(), instance, kind, name)}
+				} else if err != nil {
 					return err
 				}
-				return server.WriteChanged(w, d.Store.State().Index(), kind+" "+name+" is dropped")
+				return server.WriteResult(w, r, d.Store.State().Index(), out)
 			},
 		}
 	}
@@ -73,18 +81,64 @@ func (d Deps) drop(ctx context.Context, instance model.Instance, kind, name stri
 		return err
 	}
 	_, err = pg.Alter(ctx, "postgres", func(conn *pgx.Conn) ([]string, error) {
+		if dryrun.Is(ctx) {
+			return nil, try(ctx, conn, kind, name)
+		}
 		_, err := conn.Exec(ctx, "drop "+kind+" "+session.Quote(name))
 		return nil, err
 	})
 	err = explain(err)
 
 	// Also if the role is missing, so that repeating the request completes it.
-	if kind == "role" && (err == nil || model.CodeOf(err) == model.CodeNotFound) {
+	if kind == "role" && (err == nil || errors.Is(err, errMissing)) {
 		if err := d.forgetPasswords(ctx, cluster.Name, name); err != nil {
 			return err
 		}
 	}
 	return err
+}
+
+// try fails if the drop would. DROP DATABASE cannot be rolled back, so of its obstacles only clients are found.
+func try(ctx context.Context, conn *pgx.Conn, kind, name string) error {
+	if kind == "role" {
+		tx, err := conn.Begin(ctx)
+		if err != nil {
+			return err
+		}
+		_, err = tx.Exec(ctx, "drop role "+session.Quote(name))
+		return errors.Join(err, tx.Rollback(ctx))
+	}
+
+	var exists, used bool
+	err := conn.QueryRow(ctx, `select exists (select from pg_database where datname = $1),
+		exists (select from pg_stat_activity where datname = $1 and backend_type = 'client backend'
+			and `+control.ClientFilterSQL+`)`, name).Scan(&exists, &used)
+	switch {
+	case err != nil:
+		return err
+	case !exists:
+		return errMissing
+	case used:
+		return model.Errorf(model.CodeRefused, "database %q is being accessed by other users", name)
+	}
+	return nil
+}
+
+// describeMissing says that there is no such database or role and, if PostgreSQL answers, names a similar one.
+func (d Deps) describeMissing(ctx context.Context, instance model.Instance, kind, name string) string {
+	query := "select array(select datname::text from pg_database limit 1000)"
+	if kind == "role" {
+		query = "select array(select rolname::text from pg_roles limit 1000)"
+	}
+
+	var names []string
+	cluster, _ := d.Store.State().Cluster(instance.Cluster)
+	if pg, err := d.Locate(instance, cluster); err == nil {
+		_, _ = pg.Alter(ctx, "postgres", func(conn *pgx.Conn) ([]string, error) {
+			return nil, conn.QueryRow(ctx, query).Scan(&names)
+		})
+	}
+	return untrusted.Line(server.Gone(kind, name, names))
 }
 
 // forgetPasswords removes the stored passwords of a role. A later role of that name would otherwise get them.
@@ -116,12 +170,12 @@ func (d Deps) origin(ctx context.Context, cluster *model.Cluster, kind, name str
 func explain(err error) error {
 	pgErr, ok := errors.AsType[*pgconn.PgError](err)
 	switch {
-	case err == nil:
-		return nil
+	case err == nil, errors.Is(err, errMissing), model.CodeOf(err) == model.CodeRefused:
+		return err
 	case !ok:
 		return model.Errorf(model.CodeUnavailable, "the outcome is unknown: %w", err)
 	case pgErr.Code == "3D000" || pgErr.Code == "42704": // invalid_catalog_name, undefined_object
-		return model.Errorf(model.CodeNotFound, "%s", pgErr.Message)
+		return errMissing
 	}
 
 	e := model.Errorf(model.CodeRefused, "%s", pgErr.Message)

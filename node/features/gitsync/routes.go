@@ -41,6 +41,7 @@ func routes(store server.Store, syncer *Syncer) []server.Route {
 		}},
 		{Method: "DELETE", Path: "/git-sources/{name}", Role: model.Operator, Handler: h.remove, Doc: server.Doc{
 			ID: "removeGitSource", Summary: "Remove a git source; its clusters become manual", Response: api.ChangeResult{},
+			Params: []string{server.DryRunDoc},
 		}},
 		{
 			Method: "POST", Path: "/git-sources/{name}/run", Role: model.Operator, Handler: server.WithBody(h.run),
@@ -96,7 +97,7 @@ func (h handlers) get(w http.ResponseWriter, r *http.Request) error {
 }
 
 func (h handlers) add(w http.ResponseWriter, r *http.Request, request api.GitSourceRequest) error {
-	view, err := server.ReadView(r, "")
+	view, err := server.CurrentView(r.Context(), !request.DryRun)
 	if err != nil {
 		return err
 	}
@@ -131,8 +132,9 @@ func (h handlers) add(w http.ResponseWriter, r *http.Request, request api.GitSou
 		}
 	}
 
+	changed := sync.Config != c
 	sync.Config = c
-	return h.start(w, r, api.GitSource{Meta: view.Meta, GitSync: sync}, request.GitRunRequest)
+	return h.start(w, r, api.GitSource{Meta: view.Meta, GitSync: sync, Changed: changed}, request.GitRunRequest)
 }
 
 func (h handlers) run(w http.ResponseWriter, r *http.Request, request api.GitRunRequest) error {
@@ -171,14 +173,26 @@ func (h handlers) start(w http.ResponseWriter, r *http.Request, source api.GitSo
 }
 
 func (h handlers) remove(w http.ResponseWriter, r *http.Request) error {
-	source, err := h.requested(r)
+	view, err := server.CurrentView(r.Context(), true)
 	if err != nil {
 		return err
 	}
+
+	var names []string
+	for sync := range view.State.GitSyncs() {
+		if server.MayAccess(server.CallerFrom(r.Context()), sync.Config.Team) {
+			names = append(names, sync.Config.Name)
+		}
+	}
+	name := r.PathValue("name")
+	if !slices.Contains(names, name) {
+		return server.WriteUnchanged(w, r, view, server.Gone("git source", name, names))
+	}
+
+	source, _ := view.State.GitSync(name)
 	if err := authorize(server.CallerFrom(r.Context()), source.Config); err != nil {
 		return err
 	}
-	name := source.Config.Name
 	return server.CommitChange(w, r, h.store, "git source "+name+" is removed; its clusters are now managed manually",
 		raftstore.DeleteGitSync{Name: name, Expect: source.Revision})
 }

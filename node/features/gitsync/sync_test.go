@@ -242,7 +242,7 @@ func TestRights(t *testing.T) {
 		{"ecom", "GET", "/git-sources", "", 200, `"sources":[]`},
 		{"ecom", "GET", "/git-sources/a", "", 404, "no git source"},
 		{"ecom", "POST", "/git-sources/a/run", "", 404, "no git source"},
-		{"ecom", "DELETE", "/git-sources/all", "", 404, "no git source"},
+		{"ecom", "DELETE", "/git-sources/all", "", 200, "no git source"},
 		{"operator", "POST", "/git-sources/all/run", "", 403, "needs an admin"},
 		{"operator", "DELETE", "/git-sources/all", "", 403, "needs an admin"},
 		{"viewer", "GET", "/git-sources/all", "", 200, "/srv/a"},

@@ -9,6 +9,8 @@ import (
 	"net/http"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/dryrun"
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/node/forward"
@@ -27,6 +29,7 @@ func New(env feature.Env) feature.Feature {
 				ID: "terminateSessions", Summary: "Terminate the client sessions that match a filter",
 				Description: "Needs no free connection. At least one field must be set.",
 				Request:     model.SessionFilter{}, Response: api.ChangeResult{},
+				Params: []string{server.DryRunDoc},
 			},
 		}},
 	}
@@ -50,12 +53,17 @@ func (h handlers) terminate(w http.ResponseWriter, r *http.Request, instance mod
 	if err != nil {
 		return err
 	}
-	count, err := terminateClients(r.Context(), pg, filter)
+	sessions, err := terminateClients(r.Context(), pg, filter)
 	if err != nil {
 		return model.Errorf(model.CodeUnavailable, "cannot terminate sessions of %s: %w", instance.Name, err)
 	}
 
-	message := fmt.Sprintf("sessions terminated on %s: %d", instance.Name, count)
+	message := fmt.Sprintf("sessions terminated on %s: %d", instance.Name, len(sessions))
+	if len(sessions) == 0 || dryrun.Is(r.Context()) {
+		out := api.ChangeResult{Changed: len(sessions) > 0, Message: message, Plan: sessions}
+		return server.WriteResult(w, r, h.Store.State().Index(), out)
+	}
+
 	selection, err := json.Marshal(filter) // the audit log has only the path
 	if err != nil {
 		return err
@@ -71,19 +79,24 @@ func (h handlers) terminate(w http.ResponseWriter, r *http.Request, instance mod
 	return server.WriteChanged(w, h.Store.State().Index(), message)
 }
 
-// terminateClients signals the client sessions that match f to exit, and returns their number. It spares those of
-// pgctl, and works even if max_connections is used up.
-func terminateClients(ctx context.Context, pg *control.Handle, f model.SessionFilter) (signaled int, err error) {
+// terminateClients signals the client sessions that match f to exit, and describes each. It spares those of
+// pgctl, and works even if max_connections is used up. A dry run signals none.
+func terminateClients(ctx context.Context, pg *control.Handle, f model.SessionFilter) (sessions []string, err error) {
 	conn, err := pg.Open(ctx, "pgctl-probe", "postgres", nil)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
 	defer conn.Close(ctx)
 
-	err = conn.QueryRow(ctx, `select count(*) filter (where pg_terminate_backend(pid)) from pg_stat_activity
+	err = conn.QueryRow(ctx, `select array_agg(format('PID %s: role %s, database %s, %s', pid, usename, datname, state))
+			filter (where case when $6::bool then true else pg_terminate_backend(pid) end)
+		from pg_stat_activity
 		where backend_type = 'client backend' and `+control.ClientFilterSQL+`
 			and $1::text in ('', usename::text) and $2::text in ('', datname::text) and $3::bigint in (0, pid)
 			and (not $4::bool or state = 'idle') and greatest(age(backend_xid), age(backend_xmin), 0) >= $5::bigint`,
-		f.User, f.Database, f.PID, f.Idle, f.XminAge).Scan(&signaled)
-	return signaled, err
+		f.User, f.Database, f.PID, f.Idle, f.XminAge, dryrun.Is(ctx)).Scan(&sessions)
+	for i := range sessions {
+		sessions[i] = untrusted.Line(sessions[i])
+	}
+	return sessions, err
 }

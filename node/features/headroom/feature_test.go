@@ -33,7 +33,7 @@ func TestTerminateClientsNeedsNoFreeConnection(t *testing.T) {
 	}
 
 	ended, err := terminateClients(t.Context(), pg, model.SessionFilter{User: "boss", Idle: true})
-	if err != nil || ended != held {
-		t.Errorf("terminated %d of %d: %v", ended, held, err)
+	if err != nil || len(ended) != held {
+		t.Errorf("terminated %v of %d: %v", ended, held, err)
 	}
 }

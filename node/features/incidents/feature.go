@@ -5,7 +5,6 @@
 package incidents
 
 import (
-	"cmp"
 	"net/http"
 	"slices"
 	"time"
@@ -19,10 +18,7 @@ import (
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-const (
-	defaultLimit = 20
-	maxLimit     = 1000
-)
+const defaultLimit = 20
 
 // New returns the feature that records outages and serves incidents.
 func New(env feature.Env, reporter backend.Reporter) feature.Feature {
@@ -31,14 +27,15 @@ func New(env feature.Env, reporter backend.Reporter) feature.Feature {
 		Handler: func(w http.ResponseWriter, r *http.Request) error { return list(w, r, reporter) },
 		Doc: server.Doc{
 			ID: "listIncidents", Summary: "Tell the failovers, switchovers and outages of a cluster",
-			Params: []string{"limit=20: how many of the latest to return"}, Response: api.Incidents{},
+			Params:   []string{server.SinceDoc, "limit=20: how many of the latest to return; default 20, or all with since"},
+			Response: api.Incidents{},
 		},
 	}
 	return feature.Feature{Routes: []server.Route{route}, Services: outageServices(env, reporter)}
 }
 
 func list(w http.ResponseWriter, r *http.Request, reporter backend.Reporter) error {
-	limit, err := server.ParseUint(r.URL.Query().Get("limit"), "limit")
+	since, limit, err := server.ReadRecent(r, defaultLimit)
 	if err != nil {
 		return err
 	}
@@ -66,6 +63,9 @@ func list(w http.ResponseWriter, r *http.Request, reporter backend.Reporter) err
 		f.instances = append(f.instances, g.Instances...)
 	}
 
-	all := f.incidents(int(min(cmp.Or(limit, defaultLimit), maxLimit)))
+	all := slices.DeleteFunc(f.incidents(limit), func(i api.Incident) bool {
+		ended := i.Began.Add(time.Duration(i.WaitMs) * time.Millisecond)
+		return !i.Ongoing && ended.Before(since)
+	})
 	return server.WriteJSON(w, view.Meta, api.Incidents{Meta: view.Meta, Incidents: all})
 }

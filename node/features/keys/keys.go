@@ -31,7 +31,7 @@ func (d Deps) Routes() []server.Route {
 		}},
 		{Method: "POST", Path: "/keys/{name}/rotate", Role: model.Admin, Handler: d.rotate, Doc: server.Doc{
 			ID: "rotateKey", Summary: "Begin to replace a key", Response: api.ChangeResult{},
-			Params: []string{"name=secret|gossip: for the CA, use PUT /ca"},
+			Params: []string{"name=secret|gossip: for the CA, use PUT /ca", server.DryRunDoc},
 		}},
 	}
 }

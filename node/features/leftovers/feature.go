@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/dryrun"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/node/instance"
@@ -48,7 +49,7 @@ func New(env feature.Env, janitor *instance.Janitor) feature.Feature {
 }
 
 func (h *handlers) routes() []server.Route {
-	id := []string{"id: from the list, which also says what is deleted"}
+	id := []string{"id: from the list, which also says what is deleted", server.DryRunDoc}
 	return []server.Route{{
 		Method: http.MethodGet, Path: "/clusters/{name}/leftovers", Role: model.Viewer, Scope: server.ScopeCluster,
 		OnServer: true, Handler: h.list,
@@ -134,6 +135,14 @@ func (h *handlers) dismiss(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	p, err := v.choose(r.PathValue("id"))
+	if model.CodeOf(err) == model.CodeNotFound && len(v.silent) == 0 {
+		var names []string
+		for _, other := range v.plans() {
+			names = append(names, other.ID)
+		}
+		message := server.Gone("leftover", r.PathValue("id"), names)
+		return server.WriteResult(w, r, v.meta.Index, api.ChangeResult{Message: message})
+	}
 	if err != nil {
 		return err
 	}
@@ -155,6 +164,10 @@ func (h *handlers) dismiss(w http.ResponseWriter, r *http.Request) error {
 }
 
 func (h *handlers) remove(ctx context.Context, hostName string, in request) error {
+	if dryrun.Is(ctx) {
+		return nil
+	}
+
 	ctx, cancel := context.WithTimeout(ctx, removeTimeout)
 	defer cancel()
 

@@ -11,7 +11,6 @@ import (
 	"maps"
 	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 
 	goyaml "go.yaml.in/yaml/v3"
@@ -38,11 +37,6 @@ type object = map[string]json.RawMessage
 // routes returns the route that applies a file. Settings that the file does not mention are left alone.
 func routes(store server.Store, declared settings.Registry, checks secrets.Checks) []server.Route {
 	apply := func(w http.ResponseWriter, r *http.Request) error {
-		text := r.URL.Query().Get("dryRun")
-		dryRun, err := strconv.ParseBool(text)
-		if err != nil && text != "" {
-			return model.Invalid("dryRun", "must be true or false")
-		}
 		file, err := untrusted.ReadAll(r.Body, maxFile)
 		if err != nil {
 			return model.Invalid("file", "is incomplete or larger than %d KiB", maxFile>>10)
@@ -70,7 +64,7 @@ func routes(store server.Store, declared settings.Registry, checks secrets.Check
 		}
 
 		out.Meta = view.Meta
-		if !dryRun && len(commands) > 0 {
+		if len(commands) > 0 {
 			out.Index, err = server.Commit(r.Context(), store, commands...)
 			if err != nil {
 				return err

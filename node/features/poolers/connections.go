@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/dryrun"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/forward"
 	"github.com/pgctl/pgctl/node/server"
@@ -121,6 +122,7 @@ func (m *Manager) disconnectRoute() forward.Route {
 		Doc: server.Doc{
 			ID: "disconnectPoolerClients", Summary: "Disconnect a database's clients from the poolers beside an instance",
 			Response: api.ChangeResult{},
+			Params:   []string{server.DryRunDoc},
 		},
 	}
 }
@@ -155,7 +157,12 @@ func (m *Manager) disconnect(w http.ResponseWriter, r *http.Request, instance mo
 		}
 		total += clients
 	}
-	return server.WriteChanged(w, m.Store.State().Index(), fmt.Sprintf("clients disconnected on %s: %d", m.Name, total))
+
+	out := api.ChangeResult{Changed: total > 0, Message: fmt.Sprintf("clients disconnected on %s: %d", m.Name, total)}
+	if out.Changed {
+		out.Plan = []string{fmt.Sprintf("clients of the poolers on %s: %d", m.Name, total)}
+	}
+	return server.WriteResult(w, r, m.Store.State().Index(), out)
 }
 
 func (w *worker) disconnectClients(ctx context.Context, database string) (clients int, err error) {
@@ -168,8 +175,8 @@ func (w *worker) disconnectClients(ctx context.Context, database string) (client
 			clients += p.Clients
 		}
 	}
-	if err != nil || clients == 0 {
-		return 0, err
+	if err != nil || clients == 0 || dryrun.Is(ctx) {
+		return clients, err
 	}
 
 	w.mayBeHeld = true

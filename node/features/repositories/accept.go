@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/dryrun"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/raftstore"
@@ -17,12 +18,19 @@ import (
 // methodMark is the RPC that serveMark serves.
 const methodMark = "mark-repository"
 
+// markRequest is the request of methodMark.
+type markRequest struct {
+	Use    use  `json:"use"`
+	DryRun bool `json:"dryRun,omitempty"` // write no marker
+}
+
 func (k *keeper) routes() []server.Route {
 	return []server.Route{{
 		Method: "POST", Path: "/repositories/accept", Role: model.Admin, Handler: server.WithBody(k.accept),
 		Doc: server.Doc{
 			ID: "acceptRepository", Summary: "Accept what is at the location of a lost repository as its replacement",
 			Request: api.AcceptRepositoryRequest{}, Response: api.ChangeResult{},
+			Params: []string{server.DryRunDoc},
 		},
 	}}
 }
@@ -47,11 +55,13 @@ func (k *keeper) accept(w http.ResponseWriter, r *http.Request, request api.Acce
 	ctx, cancel := context.WithTimeout(r.Context(), timeout)
 	defer cancel()
 	change := raftstore.SetRepositoryIdentity{Location: location, Previous: state.RepositoryIdentity(location).ID}
-	if err := k.Peers.Call(ctx, host.API, methodMark, all[0], &change.ID); err != nil {
+	mark := markRequest{Use: all[0], DryRun: dryrun.Is(ctx)}
+	if err := k.Peers.Call(ctx, host.API, methodMark, mark, &change.ID); err != nil {
 		return err
 	}
 	if change.ID == change.Previous {
-		return server.WriteChanged(w, state.Index(), fmt.Sprintf("%s on host %s is already the repository", location, name))
+		message := fmt.Sprintf("%s on host %s is already the repository", location, name)
+		return server.WriteResult(w, r, state.Index(), api.ChangeResult{Message: message})
 	}
 
 	message := fmt.Sprintf("%s on host %s is now the repository; clusters whose backups it lacks take new ones",
@@ -64,16 +74,19 @@ func (k *keeper) accept(w http.ResponseWriter, r *http.Request, request api.Acce
 
 // serveMark returns the ID of what this host has at the location of a repository. It marks that first, unless it is the
 // known repository.
-func (k *keeper) serveMark(ctx context.Context, _ string, u use) (string, error) {
+func (k *keeper) serveMark(ctx context.Context, _ string, request markRequest) (string, error) {
 	if err := k.Store.Linearize(ctx); err != nil {
 		return "", err
 	}
 
+	u := request.Use
 	id := k.Store.State().RepositoryIdentity(u.Repository.Location()).ID
 	fault, err := new(finder).find(ctx, k, u)
 	if err == nil && (id == "" || fault != "") {
 		id = rand.Text()
-		err = k.mark(ctx, u, id)
+		if !request.DryRun {
+			err = k.mark(ctx, u, id)
+		}
 	}
 	if err != nil {
 		return "", model.Errorf(model.CodeRefused, "host %s cannot mark the repository: %.600w",

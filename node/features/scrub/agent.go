@@ -256,7 +256,10 @@ func counterparts(i model.Instance, all []model.Instance, l model.Leadership) []
 func routes(store server.Store) []server.Route {
 	return []server.Route{{
 		Method: "POST", Path: "/clusters/{name}/scrubs", Role: model.Operator, Scope: server.ScopeCluster,
-		Doc: server.Doc{ID: "scrubCluster", Summary: "Start a scrub of each instance", Response: api.Operations{}},
+		Doc: server.Doc{
+			ID: "scrubCluster", Summary: "Start a scrub of each instance", Response: api.Operations{},
+			Params: []string{server.DryRunDoc},
+		},
 		Handler: func(w http.ResponseWriter, r *http.Request) error {
 			state := store.State()
 			name := r.PathValue("name")
@@ -270,6 +273,8 @@ func routes(store server.Store) []server.Route {
 					return err
 				}
 				out.Operations = append(out.Operations, op)
+				_, joined := state.Operation(op.ID)
+				out.Changed = out.Changed || !joined
 				out.Index = max(out.Index, op.Revision)
 			}
 

@@ -16,22 +16,26 @@ func routes(store server.Store) []server.Route {
 		Method: "POST", Path: "/clusters/{name}/slots/{slot}/forget", Role: model.Operator, Scope: server.ScopeCluster,
 		Doc: server.Doc{
 			ID: "forgetSlot", Summary: "Accept that a logical slot is lost or has a gap", Response: api.ChangeResult{},
+			Params: []string{server.DryRunDoc},
 		},
 		Handler: func(w http.ResponseWriter, r *http.Request) error {
-			c, _ := store.State().Cluster(r.PathValue("name"))
-			slot, known := c.Status.Data.LogicalSlot(r.PathValue("slot"))
-			if !known {
-				return model.Errorf(model.CodeNotFound, "cluster %.80s has no logical slot %.80s",
-					r.PathValue("name"), r.PathValue("slot"))
-			}
-
-			index, err := server.Commit(r.Context(), store, raftstore.UpdateSlot{Cluster: c.Name, Slot: slot, Forget: true},
-				raftstore.Eventf(c.Name, model.SeverityWarning, model.EventSlotForgotten,
-					"an operator has accepted that the consumer of logical slot %s may miss changes", slot.Name))
+			view, c, err := server.LatestCluster(r)
 			if err != nil {
 				return err
 			}
-			return server.WriteChanged(w, index, "forgot logical slot "+slot.Name)
+			slot, known := c.Status.Data.LogicalSlot(r.PathValue("slot"))
+			if !known {
+				var names []string
+				for _, s := range c.Status.Data.LogicalSlots {
+					names = append(names, s.Name)
+				}
+				return server.WriteUnchanged(w, r, view, server.Gone("logical slot", r.PathValue("slot"), names))
+			}
+
+			return server.CommitChange(w, r, store, "forgot logical slot "+slot.Name,
+				raftstore.UpdateSlot{Cluster: c.Name, Slot: slot, Forget: true},
+				raftstore.Eventf(c.Name, model.SeverityWarning, model.EventSlotForgotten,
+					"an operator has accepted that the consumer of logical slot %s may miss changes", slot.Name))
 		},
 	}}
 }

@@ -31,6 +31,7 @@ func routes(store server.Store) []server.Route {
 		}},
 		{Method: "DELETE", Path: "/postgres-teams/{name}", Role: model.Admin, Handler: h.delete, Doc: server.Doc{
 			ID: "deletePostgresTeam", Summary: "Delete a PostgresTeam by its metadata.name", Response: api.ChangeResult{},
+			Params: []string{server.DryRunDoc},
 		}},
 	}
 }
@@ -74,11 +75,18 @@ func (h handlers) apply(w http.ResponseWriter, r *http.Request, request api.Post
 		return err
 	}
 
-	state := h.store.State()
+	view, err := server.CurrentView(r.Context(), !request.DryRun)
+	if err != nil {
+		return err
+	}
+
+	state := view.State
 	out, commands := planTeams(state, wanted)
 	out.Index = state.Index()
-	server.SetAuditDetail(r.Context(), map[string]any{"dryRun": request.DryRun, "changes": out.Changes})
-	if !request.DryRun && len(commands) > 0 {
+	out.Changed = len(commands) > 0
+	server.SetAudited(r.Context(), out.Changed && !request.DryRun)
+	server.SetAuditDetail(r.Context(), map[string]any{"changes": out.Changes})
+	if !request.DryRun && out.Changed {
 		out.Index, err = server.Commit(r.Context(), h.store, commands...)
 		if err != nil {
 			return err
@@ -155,6 +163,18 @@ func diffTeams(old, new model.PostgresTeam) (changes []string) {
 }
 
 func (h handlers) delete(w http.ResponseWriter, r *http.Request) error {
+	view, err := server.CurrentView(r.Context(), true)
+	if err != nil {
+		return err
+	}
+
+	var names []string
+	for t := range view.State.PostgresTeams() {
+		names = append(names, t.Name)
+	}
 	name := r.PathValue("name")
+	if !slices.Contains(names, name) {
+		return server.WriteUnchanged(w, r, view, server.Gone("PostgresTeam", name, names))
+	}
 	return server.CommitChange(w, r, h.store, "PostgresTeam "+name+" is deleted", raftstore.DeletePostgresTeam{Name: name})
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/dryrun"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/raftstore"
@@ -30,9 +31,11 @@ func routes(store server.Store) []server.Route {
 		}},
 		{Method: "POST", Path: "/tokens", Role: model.Admin, Handler: server.WithBody(h.create), Doc: server.Doc{
 			ID: "createToken", Summary: "Create an API token", Request: api.TokenRequest{}, Response: api.NewToken{},
+			Params: []string{server.DryRunDoc},
 		}},
 		{Method: "DELETE", Path: "/tokens/{name}", Role: model.Admin, Handler: h.revoke, Doc: server.Doc{
 			ID: "revokeToken", Summary: "Revoke an API token", Response: api.ChangeResult{},
+			Params: []string{server.DryRunDoc},
 		}},
 	}
 }
@@ -70,23 +73,47 @@ func (h handlers) create(w http.ResponseWriter, r *http.Request, request api.Tok
 		return err
 	}
 
+	if dryrun.Is(r.Context()) {
+		text = ""
+	}
 	w.Header().Set("Cache-Control", "no-store")
 	meta := api.Meta{Index: index}
 	return server.WriteJSON(w, meta, api.NewToken{Meta: meta, Caller: token.Caller, Expires: expires, Text: text})
 }
 
 func (h handlers) revoke(w http.ResponseWriter, r *http.Request) error {
+	view, err := server.CurrentView(r.Context(), true)
+	if err != nil {
+		return err
+	}
+
+	var names []string
+	for t := range view.State.Tokens() {
+		names = append(names, t.Name)
+	}
 	name := r.PathValue("name")
+	switch {
+	case slices.Contains(names, name):
+	case view.State.HadToken(name):
+		return server.WriteUnchanged(w, r, view, "token "+name+" is already revoked")
+	case model.Nearest(name, names) == "":
+		return server.WriteUnchanged(w, r, view, server.Gone("token", name, nil))
+	default: // a typo must not pass for a revocation
+		return model.Errorf(model.CodeNotFound, "token %s does not exist", name).Suggest(name, names)
+	}
+
 	index, err := server.Commit(r.Context(), h.store, raftstore.RevokeToken{Name: name})
 	if err != nil {
 		return err
 	}
 
-	message := "token " + name + " is revoked"
+	out := api.ChangeResult{Changed: true, Message: "token " + name + " is revoked"}
 	if made := madeBy(h.store.State(), name); len(made) > 0 {
-		message += "; what it has created remains: " + strings.Join(made, ", ")
+		remains := "what it has created remains: " + strings.Join(made, ", ")
+		out.Message += "; " + remains
+		out.Plan = []string{remains}
 	}
-	return server.WriteChanged(w, index, message)
+	return server.WriteResult(w, r, index, out)
 }
 
 // madeBy lists the tokens and hosts that stem from a caller, also through the tokens that it has created.

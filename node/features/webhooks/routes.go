@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"context"
 	"net/http"
+	"reflect"
 	"strings"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/dryrun"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/server"
@@ -20,9 +22,9 @@ const testTimeout = 2 * (requestTimeout + minInterval)
 // installation.
 func routes(store server.Store) []server.Route {
 	h := handlers{store}
-	team := []string{"team: a team, or _installation"}
+	params := []string{"team: a team, or _installation", server.DryRunDoc}
 	change := func(method, rest string, handler server.HandlerFunc, doc server.Doc) server.Route {
-		doc.Params = team
+		doc.Params = params
 		return server.Route{
 			Method: method, Path: "/webhooks/{team}" + rest, Role: model.Operator, Scope: server.ScopeHandler,
 			Handler: handler, Doc: doc,
@@ -112,6 +114,12 @@ func (h handlers) put(w http.ResponseWriter, r *http.Request, request api.Webhoo
 		"format": c.format, "events": c.events, "newURL": c.url != old.url, "newKey": c.key != old.key,
 	})
 
+	if reflect.DeepEqual(c, old) {
+		server.SetUnchanged(r.Context())
+		out := api.WebhookResult{Meta: api.Meta{Index: state.Index()}, Webhook: h.describe(state, owner)}
+		return server.WriteJSON(w, out.Meta, out)
+	}
+
 	put, err := secrets.Seal(h.store, secretOf(owner), c.data())
 	if err != nil {
 		return err
@@ -131,8 +139,10 @@ func (h handlers) put(w http.ResponseWriter, r *http.Request, request api.Webhoo
 		return err
 	}
 
-	out := api.WebhookResult{Meta: api.Meta{Index: index}, Webhook: h.describe(h.store.State(), owner)}
-	if c.key != old.key {
+	out := api.WebhookResult{Meta: api.Meta{Index: index}, Webhook: h.describe(h.store.State(), owner), Changed: true}
+	if dryrun.Is(r.Context()) {
+		out.Webhook = api.Webhook{Owner: owner, Format: c.format, Events: c.events}
+	} else if c.key != old.key {
 		out.Key = c.key
 	}
 	w.Header().Set("Cache-Control", "no-store")
@@ -162,8 +172,8 @@ func (h handlers) delete(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	if _, err := load(h.store, state, owner); err != nil {
-		return err
+	if _, exists := state.NamedSecret(owner, raftstore.WebhookSecret); !exists {
+		return server.WriteResult(w, r, state.Index(), api.ChangeResult{Message: owner.Describe() + " has no webhook"})
 	}
 	return server.CommitChange(w, r, h.store, "the webhook of "+owner.Describe()+" is deleted",
 		raftstore.DeleteNamedSecret{Owner: owner, Name: raftstore.WebhookSecret})
@@ -189,6 +199,9 @@ func (h handlers) test(w http.ResponseWriter, r *http.Request) error {
 	}}})
 	if err != nil {
 		return err
+	}
+	if dryrun.Is(r.Context()) {
+		return server.WriteResult(w, r, index, api.ChangeResult{Changed: true})
 	}
 
 	ctx, cancel := context.WithTimeout(r.Context(), testTimeout)
