@@ -78,6 +78,7 @@ type ClusterStatus struct {
 	Operations  []model.Operation  `json:"operations,omitempty"`  // that have not ended, oldest first
 
 	UpgradeCanceled bool `json:"upgradeCanceled,omitempty"` // the data keeps a lower version than the manifest declares
+	AwaitsCutover   bool `json:"awaitsCutover,omitempty"`   // an online upgrade lacks only its cutover
 }
 
 // Settled reports whether the cluster has no Activity, and is healthy apart from warnings.
@@ -117,6 +118,7 @@ type Problem struct {
 
 	Drift         bool `json:"drift,omitempty"`         // an instance's settings differ from the spec
 	NeedsOperator bool `json:"needsOperator,omitempty"` // waiting does not resolve it
+	Deferred      bool `json:"deferred,omitempty"`      // nothing has failed; work awaits a person or its time
 	SilentHost    bool `json:"silentHost,omitempty"`    // Instance is not the primary, and Host has stopped reporting it
 }
 
@@ -135,7 +137,7 @@ const (
 )
 
 // Outstanding returns what keeps the cluster's manifest from being in effect in PostgreSQL, or "". It fails if waiting
-// is of no use: with CodeRefused if an operator must act, and with CodeUnavailable for a maintenance window.
+// is of no use: with model.ErrPending if the work awaits a person or a time, and as FromJob if it has failed.
 //
 // If reloadOnly is set, the change in question needs only SQL or a reload on the instances that are running.
 func (c ClusterStatus) Outstanding(reloadOnly bool) (string, error) {
@@ -146,7 +148,7 @@ func (c ClusterStatus) Outstanding(reloadOnly bool) (string, error) {
 	problems := slices.DeleteFunc(slices.Concat(c.Problems, c.Activity), func(p Problem) bool {
 		return p.Concern == ConcernOther || p.IsWarning() || (p.Concern == ConcernRedundancy && reloadOnly)
 	})
-	if at := slices.IndexFunc(problems, func(p Problem) bool { return !p.NeedsOperator }); at >= 0 {
+	if at := slices.IndexFunc(problems, func(p Problem) bool { return !p.NeedsOperator && !p.Deferred }); at >= 0 {
 		return strings.TrimSuffix(problems[at].Message+": "+problems[at].Reason, ": "), nil
 	}
 
@@ -154,22 +156,22 @@ func (c ClusterStatus) Outstanding(reloadOnly bool) (string, error) {
 	case c.NoHeartbeats:
 		return "this daemon has no heartbeat data; if that persists, connect to one listed by pgctl system raft list", nil
 	case len(problems) > 0:
-		p := problems[0]
-		return "", model.Errorf(model.CodeRefused, "%s: %s: %s", c.Name, p.Message, p.Reason).WithHint("%s", p.Hint)
+		failed := slices.IndexFunc(problems, func(p Problem) bool { return !p.Deferred })
+		return "", problems[max(failed, 0)].asError(c.Name)
 	case reloadOnly:
 		return "", nil
 	case m == nil || !m.ForSpec || m.Wait == nil:
 	case m.WaitsFor(model.WaitFailure):
-		return "", model.Errorf(model.CodeRefused, "%s: %s", c.Name, m.Summary).WithHint("%s", m.Hint(c.Name))
+		return "", model.Pendingf("%s: %s", c.Name, m.Summary).WithHint("%s", m.Hint(c.Name))
 	case m.WaitsFor(model.WaitWindow):
-		return "", model.Errorf(model.CodeUnavailable, "%s: the manifest is not fully in effect: pending work %s",
+		return "", model.Pendingf("%s: the manifest is not fully in effect: pending work %s",
 			c.Name, m.Wait.Message).WithHint("%s", m.Hint(c.Name))
 	default:
 		return "pending work " + m.Wait.Message, nil
 	}
 
 	if c.UpgradeCanceled {
-		return "", model.Errorf(model.CodeRefused, "%s: the upgrade to the declared version was canceled", c.Name).
+		return "", model.Pendingf("%s: the upgrade to the declared version was canceled", c.Name).
 			WithHint("run pgctl upgrade retry %s, or set the version back", c.Name)
 	}
 	for _, op := range c.Operations {
@@ -182,7 +184,21 @@ func (c ClusterStatus) Outstanding(reloadOnly bool) (string, error) {
 			return op.String() + ": " + op.Describe(), nil
 		}
 	}
+	if c.AwaitsCutover {
+		return "", model.Pendingf("%s: the online upgrade waits for its cutover", c.Name).
+			WithHint("run pgctl upgrade cutover %s", c.Name)
+	}
 	return "", nil
+}
+
+// asError returns the error of a command that does not wait for p to end.
+func (p Problem) asError(cluster string) error {
+	e := model.Errorf(model.CodeRefused, "%s: %s: %s", cluster, p.Message, p.Reason).WithHint("%s", p.Hint)
+	if p.Deferred {
+		return e.WithReasons(model.ErrPending)
+	}
+	e.FromJob = true
+	return e
 }
 
 // Outcome describes a cluster whose manifest is in effect.

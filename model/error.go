@@ -218,5 +218,10 @@ func Invalid(key, format string, args ...any) *Error {
 	return Errorf(CodeInvalid, format, args...).At(key)
 }
 
+// Pendingf returns an error with the reason ErrPending. Its code is CodeRefused, since a retry is of no use.
+func Pendingf(format string, args ...any) *Error {
+	return Errorf(CodeRefused, format, args...).WithReasons(ErrPending)
+}
+
 // Message formats the whole chain of err for a terminal, with the hint on a second, indented line.
 func Message(err error) string { return AsError(err).format("\n  %s") }

@@ -307,6 +307,7 @@ func (op Operation) Await(cause WaitCause, format string, args ...any) Operation
 // AwaitRetry is like Await, after an attempt that has failed for the given reasons.
 func (op Operation) AwaitRetry(cause WaitCause, reasons []ErrorReason, format string, args ...any) Operation {
 	op = op.Await(cause, format, args...)
+	op.Wait.Failed = true
 	op.Wait.Reasons = ReasonsOf(&Error{Reasons: reasons}) // a heartbeat may have any number of them
 	return op
 }
@@ -341,14 +342,33 @@ func (op Operation) Cancel(format string, args ...any) Operation {
 }
 
 // Unfinished returns the error of a command that does not wait until op can go on. op must have a Wait.
+// The error is FromJob if an attempt has failed, and otherwise has the reason ErrPending.
 func (op Operation) Unfinished() error {
-	code := CodeUnavailable
-	if op.Wait.For == WaitFailure || op.Wait.For == WaitOperator {
-		code = CodeRefused
-	}
-	return Errorf(code, "the %s of %s %s", op.Kind, op.Cluster, op.Wait.Message).
+	e := Errorf(CodeRefused, "the %s of %s %s", op.Kind, op.Cluster, op.Wait.Message).
 		WithReasons(op.Wait.Reasons...).
 		WithHint("operation %d continues; pgctl status %s shows how to proceed", op.ID, op.Cluster)
+	if op.Wait.Failed {
+		e.FromJob = true
+		return e
+	}
+	return e.WithReasons(ErrPending)
+}
+
+// Err returns the error of a command that has waited for op, or nil unless op has failed or was canceled. Work that has
+// failed with CodeRefused is FromJob, so that nobody takes it for a request that has changed nothing.
+func (op Operation) Err() error {
+	switch {
+	case op.Error == nil:
+		return nil
+	case op.Phase == OpCanceled:
+		return AsError(fmt.Errorf("the %s of %s was canceled: %w", op.Kind, op.Cluster, op.Error))
+	case op.Error.Is(ErrPending):
+		return op.Error
+	}
+
+	e := AsError(fmt.Errorf("the %s of %s failed: %w", op.Kind, op.Cluster, op.Error))
+	e.FromJob = e.FromJob || e.Code == CodeRefused
+	return e
 }
 
 // String returns a phrase such as "operation 12 (backup)".

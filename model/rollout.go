@@ -173,6 +173,8 @@ type Wait struct {
 	Until   time.Time `json:"until,omitzero"`    // if it is known
 	Cluster string    `json:"cluster,omitempty"` // in which the change failed, unless it belongs to another team
 	Message string    `json:"message"`           // completes a sentence that begins with "the restart"
+	// Failed is true if the last attempt of an operation has failed.
+	Failed bool `json:"failed,omitempty"`
 	// Reasons are those of the error of the last attempt, while an operation waits for the next.
 	Reasons []ErrorReason `json:"reasons,omitempty"`
 }
@@ -187,10 +189,21 @@ const (
 	WaitFailure WaitCause = "failure" // the same change has failed in another cluster
 
 	WaitOperation WaitCause = "operation" // an earlier operation of the cluster has not ended
-	WaitCluster   WaitCause = "cluster"   // an instance or a host is not ready, or the cluster is paused
+	WaitCluster   WaitCause = "cluster"   // an instance or a host is not ready
 	WaitOperator  WaitCause = "operator"  // it is unlikely to proceed until an operator acts
 	WaitSchedule  WaitCause = "schedule"  // the time that an operator has chosen
 )
+
+// Outlasts reports whether w needs a person, or is known to last beyond t. w may be nil.
+func (w *Wait) Outlasts(t time.Time) bool {
+	switch {
+	case w == nil:
+		return false
+	case !w.Until.IsZero():
+		return w.Until.After(t)
+	}
+	return w.For == WaitOperator || w.For == WaitFailure
+}
 
 // Err returns the refusal of an operation on a cluster that cannot wait for its window.
 func (w *Wait) Err(cluster string) *Error {

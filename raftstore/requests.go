@@ -27,6 +27,19 @@ func (t *tx) changeOperations(
 	return found
 }
 
+// endWaits clears the waits of operations for a cause that is over. Their trackers would do so a moment later, by when
+// a command that follows them has given up.
+func (t *tx) endWaits(cluster string, cause model.WaitCause, kinds ...model.OperationKind) {
+	for _, kind := range kinds {
+		t.changeOperations(cluster, kind, func(op model.Operation) (model.Operation, bool) {
+			if op.Wait != nil && op.Wait.For == cause {
+				op.Wait = nil
+			}
+			return op, !op.Scheduled()
+		})
+	}
+}
+
 // recordRequests starts or cancels the operations that a change to an instance asks for.
 func (t *tx) recordRequests(old, next model.Instance) error {
 	if next.Reinit && !old.Reinit {
@@ -71,6 +84,10 @@ func (t *tx) requestRestart(i model.Instance) error {
 
 // recordLeadership follows the schedule of a cluster, and notes when a requested switchover begins.
 func (t *tx) recordLeadership(old, next *model.Leadership, events []model.Event) {
+	if old.Paused && !next.Paused {
+		t.endWaits(next.Cluster, model.WaitOperator, model.OpRestart)
+	}
+
 	direct := next.Switchover != nil && next.Switchover.Timeout > 0
 	switch s := next.Scheduled; {
 	case old.Phase.Stable() && next.Epoch > old.Epoch && (direct || next.Phase == model.Following):

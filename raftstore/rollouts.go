@@ -81,12 +81,8 @@ func (c PutRollout) apply(t *tx) error {
 		return model.Errorf(model.CodeConflict, "planned work is already running in %d clusters", c.Workers)
 	}
 
-	if next.Now && !old.Now { // a command that follows the restart must not give up on the window
-		t.changeOperations(next.Cluster, model.OpRestart, func(op model.Operation) (model.Operation, bool) {
-			waived := next.Work == model.WorkRestart && !op.Scheduled()
-			op.Wait = nil
-			return op, waived
-		})
+	if next.Now && !old.Now {
+		t.endWaits(next.Cluster, model.WaitWindow, next.Work.Kinds()...)
 	}
 
 	next.Team = cluster.Team

@@ -150,7 +150,8 @@ func (s *session) startBackupWork(ctx context.Context, kind model.OperationKind,
 		op.Mode = model.ModeKeep
 	}
 
-	op, err := s.api.StartBackupWork(ctx, op)
+	out, err := s.api.StartBackupWork(ctx, op)
+	op = out.Operation
 	if err != nil {
 		return err
 	}

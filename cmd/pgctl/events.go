@@ -7,6 +7,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/api/client/wait"
 	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
@@ -70,7 +71,7 @@ func printEvent(w io.Writer, e model.Event) {
 }
 
 func (s *session) showAuditLog(ctx context.Context) error {
-	out, err := s.api.Audit(ctx, s.Args().First(), s.String("caller"), s.Int("limit"))
+	out, err := s.api.Audit(ctx, s.Args().First(), s.String("caller"), client.Recent{Limit: s.Int("limit")})
 	if err != nil {
 		return err
 	}

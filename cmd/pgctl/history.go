@@ -33,7 +33,7 @@ func historyCommand() *command {
 			return s.showTimelines(ctx, args[0])
 		}
 
-		out, err := s.api.Incidents(ctx, args[0], s.Int("limit"))
+		out, err := s.api.Incidents(ctx, args[0], client.Recent{Limit: s.Int("limit")})
 		if err != nil {
 			return err
 		}

@@ -72,7 +72,8 @@ func listOperations(ctx context.Context, s *session, _ []string) error {
 }
 
 func (s *session) cancelOperation(ctx context.Context, id model.OperationID) error {
-	op, err := s.api.CancelOperation(ctx, id)
+	out, err := s.api.CancelOperation(ctx, id)
+	op := out.Operation
 	if err != nil {
 		return err
 	}

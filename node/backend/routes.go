@@ -35,11 +35,15 @@ func (h *handlers) clusterRoutes() []server.Route {
 			ID: "getCluster", Summary: "Get a cluster's spec, leadership and instances", Blocking: true,
 			Response: api.ClusterDetail{},
 		}},
-		{Method: "DELETE", Path: "", Role: model.Operator, Scope: server.ScopeHandler, Handler: h.deleteCluster, Doc: server.Doc{
-			ID: "deleteCluster", Summary: "Stop a cluster and retain its data for a limited time", Response: api.ChangeResult{},
-			Params: withClaim(server.DryRunDoc, "keep=7d: data retention; default 7d",
-				"discardWAL=true: remove the data after that time even if some of its WAL cannot be archived"),
-		}},
+		{
+			Method: "DELETE", Path: "", Role: model.Operator, Scope: server.ScopeHandler, Handler: h.deleteCluster,
+			Doc: server.Doc{
+				ID: "deleteCluster", Summary: "Stop a cluster and retain its data for a limited time",
+				Response: api.ChangeResult{},
+				Params: withClaim(server.DryRunDoc, "keep=7d: data retention; default 7d",
+					"discardWAL=true: remove the data after that time even if some of its WAL cannot be archived"),
+			},
+		},
 		{Method: "POST", Path: "/undelete", Role: model.Operator, Handler: h.undelete, Doc: server.Doc{
 			ID: "undeleteCluster", Summary: "Restore a deleted cluster", Response: api.ChangeResult{},
 			Params: withClaim(server.DryRunDoc),

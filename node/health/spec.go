@@ -212,10 +212,14 @@ func (h *Check) pendingChange(i *model.Instance) (api.Problem, bool) {
 			Reason:  "changed parameters: " + strings.Join(live.PendingRestart, ", "),
 		}
 		p.Hint = "instances restart when the cluster is otherwise healthy, standbys first"
+		if h.restartIsScheduled() {
+			p.Hint = "the instance restarts at the scheduled time"
+		}
 		if l.Paused {
 			p.Hint = "the instance restarts when automatic failover is resumed"
 			p.NeedsOperator = live.AppliedRevision >= h.Cluster.Revision
 		}
+		p.Deferred = (l.Paused || h.restartIsScheduled()) && live.AppliedRevision >= h.Cluster.Revision
 		return p, true
 	case reachable && live.SpecError != "" && live.SpecErrorRevision >= h.Cluster.Revision:
 		return api.Problem{

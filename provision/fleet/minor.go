@@ -62,9 +62,8 @@ func (f *fleet) awaitRestart(ctx context.Context, ids []model.OperationID) (left
 			switch {
 			case !slices.Contains(ids, op.ID):
 			case op.Error != nil:
-				return false, "", model.Errorf(op.Error.Code, "%s: %w", op.Cluster, op.Error).
-					WithHint("%s", op.Error.Hint)
-			case op.Wait != nil && op.Wait.For == model.WaitFailure:
+				return false, "", op.Err()
+			case op.Wait != nil && (op.Wait.For == model.WaitFailure || op.Wait.For == model.WaitOperator):
 				return false, "", op.Unfinished()
 			case !op.Active() || (op.Wait != nil && op.Wait.For == model.WaitWindow):
 				f.Progress("%s: %s", op.Cluster, op.Describe())

@@ -3,6 +3,7 @@ package wait
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -21,7 +22,7 @@ type Change struct {
 }
 
 // Applied waits until the changes, by cluster, are in effect in PostgreSQL. A cluster in which that cannot happen does
-// not end the wait for the others; the first such error is returned, and the others are reported.
+// not end the wait for the others; the worst error is returned, and the others are reported.
 func (w Waiter) Applied(ctx context.Context, changes map[string]Change) error {
 	names := slices.Sorted(maps.Keys(changes))
 	if len(names) == 0 {
@@ -54,9 +55,6 @@ func (w Waiter) Applied(ctx context.Context, changes map[string]Change) error {
 			switch {
 			case failure != nil:
 				failures = append(failures, failure)
-				if len(failures) > 1 {
-					w.Progress("%s", model.AsError(failure).Message)
-				}
 			case text == "":
 				w.Progress("%s: %s", name, all.Of(name).Outcome())
 			case only == "" && text != shown[name]:
@@ -70,10 +68,25 @@ func (w Waiter) Applied(ctx context.Context, changes map[string]Change) error {
 			len(changes)-len(names)-len(failures), len(changes), strings.Join(names, ", "))
 		return len(names) == 0, cmp.Or(shown[only], state), err
 	})
-	if len(failures) > 0 {
-		return failures[0]
+	if err != nil {
+		failures = append(failures, err)
 	}
-	return err
+	return w.worst(failures)
+}
+
+// worst returns the first error that is not model.ErrPending, or else the first, if any. It reports the others.
+func (w Waiter) worst(failures []error) error {
+	if len(failures) == 0 {
+		return nil
+	}
+
+	at := max(0, slices.IndexFunc(failures, func(err error) bool { return !errors.Is(err, model.ErrPending) }))
+	for n, err := range failures {
+		if n != at {
+			w.Progress("%s", model.AsError(err).Message)
+		}
+	}
+	return failures[at]
 }
 
 // statuses returns the status of the named cluster, or of all.

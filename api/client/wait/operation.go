@@ -2,23 +2,22 @@ package wait
 
 import (
 	"context"
-	"fmt"
+	"slices"
 	"time"
 
 	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/model"
 )
 
-// Operation follows an operation until it ends, and returns it. If it has failed or was canceled, the error has the
-// code that the operation gives. It does not wait for an operator, or for a restart that is due after the timeout.
+// Operation follows an operation until it ends, and returns it with [model.Operation.Err]. If it awaits a person, a
+// maintenance window or its time, or is queued behind one that does, the error is [model.Operation.Unfinished].
 func (w Waiter) Operation(ctx context.Context, id model.OperationID) (op model.Operation, err error) {
 	deadline := time.Now().Add(w.Timeout)
-	held := func() bool {
-		if op.Wait == nil {
-			return false
+	held := func(ctx context.Context) bool {
+		if w.Patient {
+			return w.isHeld(ctx, op, deadline)
 		}
-		dueTooLate := op.Kind == model.OpRestart && op.Wait.Until.After(deadline)
-		return op.Wait.For == model.WaitFailure || op.Wait.For == model.WaitOperator || dueTooLate
+		return w.isHeld(ctx, op, time.Now())
 	}
 	read := func(ctx context.Context, options client.ReadOptions) error {
 		latest, err := w.Client.Operation(ctx, id, options)
@@ -40,7 +39,7 @@ func (w Waiter) Operation(ctx context.Context, id model.OperationID) (op model.O
 			if model.CodeOf(err) == model.CodeNotFound {
 				err = read(ctx, client.ReadOptions{Consistent: true})
 			}
-			return !op.Active() || held(), op.String() + ": " + op.Describe(), err
+			return !op.Active() || held(ctx), op.String() + ": " + op.Describe(), err
 		})
 	}
 
@@ -49,10 +48,20 @@ func (w Waiter) Operation(ctx context.Context, id model.OperationID) (op model.O
 		return op, model.AsError(err).WithHint("the operation continues; follow it with pgctl operation wait %d", id)
 	case err == nil && op.Active():
 		return op, op.Unfinished()
-	case err != nil || op.Error == nil:
+	case err != nil:
 		return op, err
 	}
+	return op, op.Err()
+}
 
-	outcome := map[model.OperationPhase]string{model.OpFailed: "failed", model.OpCanceled: "was canceled"}[op.Phase]
-	return op, model.AsError(fmt.Errorf("the %s of %s %s: %w", op.Kind, op.Cluster, outcome, op.Error))
+// isHeld reports whether op cannot go on by itself until the time t.
+func (w Waiter) isHeld(ctx context.Context, op model.Operation, t time.Time) bool {
+	if !op.Queued() {
+		return op.Wait.Outlasts(t)
+	}
+
+	all, _ := w.Client.Operations(ctx, op.Cluster, client.ReadOptions{}) // the next poll asks again
+	return slices.ContainsFunc(all.Operations, func(other model.Operation) bool {
+		return other.ID < op.ID && op.Kind.During(other.Kind) == model.AdmitQueued && other.Wait.Outlasts(t)
+	})
 }

@@ -4,6 +4,7 @@ package wait
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"sync"
@@ -53,6 +54,8 @@ func (w Waiter) Until(ctx context.Context, name string, after uint64, done Condi
 		finished, text, err := done(ctx)
 		switch {
 		case err != nil && model.CodeOf(err) != model.CodeUnavailable && ctx.Err() == nil:
+			return err
+		case errors.Is(err, model.ErrPending):
 			return err
 		case finished:
 			return nil

@@ -2,6 +2,7 @@ package wait_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"sync"
@@ -12,6 +13,7 @@ import (
 	"github.com/pgctl/pgctl/api/client/wait"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/apitest"
+	"github.com/pgctl/pgctl/raftstore"
 )
 
 // newWaiter returns a Waiter on the real API, and a function that returns its progress so far.
@@ -60,5 +62,49 @@ func TestProgressContinuesWhileARequestHangs(t *testing.T) {
 	})
 	if err != nil || !strings.Contains(progress(), "shop: no response yet") {
 		t.Errorf("%v, after:\n%s", err, progress())
+	}
+}
+
+func TestWorkThatCannotGoOnIsPending(t *testing.T) {
+	t.Parallel()
+	later := time.Now().Add(time.Hour)
+	for _, reason := range []model.Wait{
+		{For: model.WaitOperator},
+		{For: model.WaitFailure},
+		{For: model.WaitWindow, Until: later},
+		{For: model.WaitSchedule, Until: later},
+	} {
+		b := apitest.New(t)
+		b.Commit(raftstore.StartOperation{Operation: model.Operation{Cluster: "shop", Kind: model.OpDump, Wait: &reason}},
+			raftstore.StartOperation{Operation: model.Operation{Cluster: "shop", Kind: model.OpBackup}})
+		w, _ := newWaiter(t, b)
+
+		for _, kind := range []model.OperationKind{model.OpDump, model.OpBackup} {
+			_, err := w.Operation(t.Context(), b.Store.State().LastOperation("shop", kind).ID)
+			if !errors.Is(err, model.ErrPending) {
+				t.Errorf("the %s, while the dump waits for %s: %v", kind, reason.For, err)
+			}
+		}
+	}
+}
+
+func TestPatientWaiterSitsThroughAWindow(t *testing.T) {
+	t.Parallel()
+	b := apitest.New(t)
+	window := model.WaitForWindow(time.Now().Add(time.Hour))
+	b.Commit(raftstore.StartOperation{Operation: model.Operation{Cluster: "shop", Kind: model.OpDump, Wait: window}})
+	op := b.Store.State().LastOperation("shop", model.OpDump)
+
+	w, _ := newWaiter(t, b)
+	w.Patient = true
+	w.Timeout = 2 * time.Hour
+	finish := sync.OnceFunc(func() { b.Commit(raftstore.UpdateOperation{Operation: op.Succeed("done")}) })
+	w.Progress = func(format string, args ...any) {
+		if strings.Contains(fmt.Sprintf(format, args...), window.Message) {
+			finish()
+		}
+	}
+	if _, err := w.Operation(t.Context(), op.ID); err != nil {
+		t.Error(err)
 	}
 }

@@ -47,11 +47,12 @@ func TestDecisionsIgnoreTheMessage(t *testing.T) {
 			clone := trackFailedClone(failure, found)
 			expect("the clone ends", !clone.Active(), c.endsClone)
 			expect("the bad backups are recorded", slices.Equal(findingsOf(clone), c.bad), true)
-			var shown error = clone.Error
+			shown := clone.Err()
 			if clone.Active() {
 				shown = clone.Unfinished()
 			}
 			expect("a waiting command has the reasons", slices.Equal(model.ReasonsOf(shown), c.reasons), true)
+			expect("the command fails like a job", model.AsError(shown).FromJob, true)
 
 			drill := model.Operation{Kind: model.OpDrill}.Fail(failure)
 			state := withOutcome(model.BackupState{Backups: []model.BaseBackup{{ID: "1"}}}, drill, now)

@@ -39,6 +39,8 @@ func healthRules() health.Rules {
 }
 
 func describeStatus(h *health.Check, status *api.ClusterStatus) {
+	m := h.Cluster.Status.Migration
+	status.AwaitsCutover = h.Cluster.UpgradePending() && m.In(model.MigrationFollowing) && !m.Reversed
 	status.Notes = append(status.Notes, migrationNotes(h)...)
 }
 

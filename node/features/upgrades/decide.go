@@ -183,6 +183,9 @@ func (m *move) inspect(v *view) {
 		waiting = "until the cluster is healthy: " + v.unhealthy
 	}
 	result := m.work(v, primary, waiting)
+	if preparing && v.leadership.Paused && m.wait != nil {
+		m.wait.For = model.WaitOperator
+	}
 	if result == nil {
 		return
 	}

@@ -53,6 +53,12 @@ func checkUpgrade(h *health.Check) {
 	}
 	withdraw := fmt.Sprintf("; or set the version back to %d", u.From)
 	switch u.Phase {
+	case model.UpgradePreparing:
+		if h.Leadership != nil && h.Leadership.Paused {
+			p.Reason = "automatic failover is paused"
+			p.Hint = "run pgctl cluster resume " + name
+			p.Deferred = true
+		}
 	case model.UpgradeStopping:
 		p.Level = api.LevelDown
 		p.Message = subject + "is stopping " + u.Instance
@@ -74,6 +80,7 @@ func checkUpgrade(h *health.Check) {
 		p.Code = codeUpgradeHeld
 		p.Reason, p.Hint = u.Hold(name)
 		p.Hint += withdraw
+		p.Deferred = true
 		p.NeedsOperator = true
 	case model.UpgradeFailed:
 		p.Code = codeUpgradeFailed

@@ -157,8 +157,7 @@ func trackRotation(v operations.View) model.Operation {
 	}
 
 	notInEffect := func(until string) model.Operation {
-		return op.Fail(model.Errorf(model.CodeRefused, "the password of role %s is stored, but not in effect until %s",
-			role, until))
+		return op.Fail(model.Pendingf("the password of role %s is stored, but not in effect until %s", role, until))
 	}
 	switch {
 	case open && managed && applied >= op.Index:

@@ -81,7 +81,7 @@ func trackRestart(v operations.View) model.Operation {
 	case s.pending != "" && admission != nil:
 		return wait(admission)
 	case s.pending != "" && v.Leadership.Paused:
-		return wait(&model.Wait{For: model.WaitCluster, Message: "waits for pgctl cluster resume " + c.Name})
+		return wait(&model.Wait{For: model.WaitOperator, Message: "waits for pgctl cluster resume " + c.Name})
 	case !rollout.Running && s.blocker != "":
 		return wait(&model.Wait{For: model.WaitCluster, Message: "waits until " + s.blocker + " is ready"})
 	case !rollout.Running:
