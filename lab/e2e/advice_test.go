@@ -25,7 +25,7 @@ func TestAdvice(t *testing.T) {
 	await := func(unused int, reason string) {
 		t.Helper()
 		eventually(t, fmt.Sprintf("%d indexes are unused, and %q", unused, reason), func() (bool, string) {
-			out := getJSON[api.ClusterAdvice](t, "advise", name)
+			out := getJSON[api.ClusterAdvice](t, "cluster", "advise", name)
 			if strings.Contains(toJSON(out.Advice), "for_reports") {
 				t.Fatalf("false advice: %s", toJSON(out))
 			}
@@ -40,13 +40,14 @@ func TestAdvice(t *testing.T) {
 	waitForResult(t, on(name+"-2"), "select count(*) from orders where a = 7", "1")
 	waitForResult(t, on(name+"-2"), "select pg_stat_get_numscans('for_reports'::regclass) > 0", "true")
 	await(0, "less than 14 days ago")
-	mustRun(t, "settings", "set", "advice.unused_after", "1s")
+	mustRun(t, "system", "setting", "set", "advice.unused_after", "1s")
 	await(1, "less than 12 hours of history")
-	out := mustRun(t, "advise")
+	out := mustRun(t, "cluster", "advise")
 	t.Log(out)
 	wantOutput(t, out, "advised, database app: index public.idle is unused on every instance",
 		"advised-2 has counted no scan", `DROP INDEX CONCURRENTLY public."<b>two";`, "ALTER COLUMN id TYPE bigint;")
-	wantOutput(t, mustFail(t, "", "advise", name, "--token", createToken(t, "other", "--team", "other")), "no cluster")
+	wantOutput(t, mustFail(t, "", "cluster", "advise", name, "--token-file", createToken(t, "other", "--team", "other")),
+		"no cluster")
 
 	t.Run("console", func(t *testing.T) {
 		c := console{browser.Start(t), t}
@@ -59,13 +60,13 @@ func TestAdvice(t *testing.T) {
 		c.Await(`find("pre", "public.idle") && !find("pre", "<b>two")`)
 	})
 
-	mustRun(t, "switchover", name, "--to", name+"-1", "--wait")
+	mustRun(t, "switchover", name, "--to", name+"-1", "--yes")
 	waitHealthy(t, name, 2)
 	await(1, "")
 	host := hostOf(t, name, name+"-2")
 	killHost(t, host)
 	await(0, "unused indexes in database app\",\"reason\":\"advised-2: ")
-	mustRun(t, "settings", "set", "advice.unused_after", "1h")
+	mustRun(t, "system", "setting", "set", "advice.unused_after", "1h")
 	mustRun(t, "dev", "start", host)
 	waitHealthy(t, name, 2)
 	await(0, "less than 60 minutes ago")

@@ -23,7 +23,7 @@ func TestChangesThroughAgent(t *testing.T) {
 
 	var agent, server api.HostDetail
 	eventually(t, "a live agent and a live server", func() (bool, string) {
-		hosts := slices.DeleteFunc(getJSON[[]api.HostDetail](t, "hosts"), func(h api.HostDetail) bool {
+		hosts := slices.DeleteFunc(getJSON[[]api.HostDetail](t, "host", "list"), func(h api.HostDetail) bool {
 			return h.HeartbeatAgeMs == nil || *h.HeartbeatAgeMs > 2000
 		})
 		agent = api.HostDetail{}
@@ -40,11 +40,9 @@ func TestChangesThroughAgent(t *testing.T) {
 	through := func(args ...string) []string { return append(args, "--address", agent.API) }
 
 	admin := createToken(t, "via-admin", through("--role", "admin")...) // by certificate
-	viewer := createToken(t, "via-viewer", through("--role", "viewer", "--token", admin)...)
-	if out := mustRun(t, through("token", "list", "--token", admin)...); !strings.Contains(out, "via-viewer") {
-		t.Errorf("the agent does not show a change made through it:\n%s", out)
-	}
-	out := mustFail(t, "", through("token", "revoke", "via-admin", "--token", viewer)...)
+	viewer := createToken(t, "via-viewer", through("--role", "viewer", "--token-file", admin)...)
+	wantOutput(t, mustRun(t, through("access", "token", "list", "--token-file", admin)...), "via-viewer")
+	out := mustFail(t, "", through("access", "token", "revoke", "via-admin", "--token-file", viewer, "--yes")...)
 	if !strings.Contains(out, "role admin is required") {
 		t.Errorf("a viewer revokes a token: %s", out)
 	}
@@ -59,7 +57,7 @@ func TestChangesThroughAgent(t *testing.T) {
 
 	cert := filepath.Join(testbed.dir, agent.Name, "host.pem")
 	key := filepath.Join(testbed.dir, agent.Name, "host-key.pem")
-	out = mustFail(t, "", "reload", "any", "--cert", cert, "--key", key, "--address", server.API)
+	out = mustFail(t, "", "cluster", "reload", "any", "--cert", cert, "--key-file", key, "--address", server.API)
 	if !strings.Contains(out, "has role viewer") {
 		t.Errorf("an agent's certificate reloads a cluster: %s", out)
 	}
@@ -77,15 +75,15 @@ func TestChangesThroughAgent(t *testing.T) {
 			t.Errorf("an agent calls %s: %v", method, err)
 		}
 	}
-	mustRun(t, through("token", "revoke", "via-viewer")...)
-	mustRun(t, through("token", "revoke", "via-admin")...)
+	mustRun(t, through("access", "token", "revoke", "via-viewer", "--yes")...)
+	mustRun(t, through("access", "token", "revoke", "via-admin", "--yes")...)
 }
 
 // checkProfileOfAgent takes the longest way: the agent passes the request to a server, which asks the agent.
 func checkProfileOfAgent(t *testing.T, agent api.HostDetail) {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "goroutine.pprof")
-	mustRun(t, "debug", "profile", agent.Name, "goroutine", path, "--address", agent.API)
+	mustRun(t, "system", "debug", "profile", agent.Name, "goroutine", path, "--address", agent.API)
 
 	content, err := os.ReadFile(path)
 	if err != nil {

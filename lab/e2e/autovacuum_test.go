@@ -37,10 +37,10 @@ func TestAutovacuumCarriesOn(t *testing.T) {
 
 	first, _ := primaryOf(t, "shop")
 	migrate("shop", "new")
-	mustRun(t, "switchover", "shop", "--wait")
+	mustRun(t, "switchover", "shop", "--yes")
 	awaitCaughtUp("shop", "new")
 	waitForEventKind(t, model.EventAutovacuumRecounted, "shop-")
-	wantOutput(t, mustRun(t, "advise", "shop", "-o", "json"), "the dead rows of 1 of them are unknown")
+	wantOutput(t, mustRun(t, "cluster", "advise", "shop", "-o", "json"), "the dead rows of 1 of them are unknown")
 	if n := countEvents(t, "single", model.EventAutovacuumRecounting); n > 0 {
 		t.Error("a new cluster was recounted")
 	}
@@ -55,7 +55,7 @@ func TestAutovacuumCarriesOn(t *testing.T) {
 		waitHealthy(t, "shop", 2)
 	}
 	if instance, _ := primaryOf(t, "shop"); instance != first {
-		mustRun(t, "switchover", "shop", "--to", first, "--wait")
+		mustRun(t, "switchover", "shop", "--to", first, "--yes")
 	}
 	awaitCaughtUp("shop", "paid")
 	awaitCaughtUp("single", "paid")

@@ -132,7 +132,7 @@ func (r backupRun) repeatRestores(b *testing.B, rows int) {
 
 func measureBaseline(b *testing.B, binary string, rows int) backupRun {
 	switchPlayground(b, binary)
-	mustRun(b, "settings", "set", "scrub.interval", "off")
+	mustRun(b, "system", "setting", "set", "scrub.interval", "off")
 	r := newBackupRun(startPgctlSide(b))
 	r.repeatArchiving(b, rows)
 	r.repeatBackups(b, rows)
@@ -151,12 +151,12 @@ func measurePgBackRest(b *testing.B, rows int) backupRun {
 // differ from the primary's. It is backed up unless it is delayed.
 func measurePgctl(b *testing.B, binary string, rows int) backupRun {
 	switchPlayground(b, binary)
-	mustRun(b, "settings", "set", "scrub.interval", "off")
-	mustRun(b, "settings", "set", "read_back.interval", "off")
+	mustRun(b, "system", "setting", "set", "scrub.interval", "off")
+	mustRun(b, "system", "setting", "set", "read_back.interval", "off")
 	r := newBackupRun(startPgctlSide(b))
 	r.repeatArchiving(b, rows)
 
-	pair := strings.Replace(mustRun(b, "export"), "numberOfInstances: 1", "numberOfInstances: 2", 1)
+	pair := strings.Replace(mustRun(b, "manifest", "export"), "numberOfInstances: 1", "numberOfInstances: 2", 1)
 	delayed := strings.Replace(pair, "    backup:\n", "    instances: {bench-1: {replayDelay: 1s}}\n    backup:\n", 1)
 	apply(b, pair)
 	waitHealthy(b, "bench", 1)
@@ -347,7 +347,7 @@ func benchDir(b *testing.B, name string) string {
 func startPgctlSide(b *testing.B) backupTool {
 	create := func(name string, extra ...string) (pgdata, conninfo string) {
 		text := strings.Replace(manifest(name, 1, extra...), `"15"`, `"15", parameters: {autovacuum: "off"}`, 1)
-		if out, err := runCLI(text, "apply", "-f", "-", "--wait"); err != nil {
+		if out, err := runCLI(text, "apply", "-f", "-"); err != nil {
 			b.Fatalf("apply: %v\n%s", err, out)
 		} else if testing.Verbose() {
 			fmt.Print(out)
@@ -362,7 +362,7 @@ func startPgctlSide(b *testing.B) backupTool {
 	t.pgdata, t.conninfo = create("bench", "patroni: {initdb: {wal-segsize: '16', data-checksums: 'true'}}",
 		"pgctl: {backup: {repository: "+t.repository+", keep: 100, schedule: "+distantSchedule+"}}")
 	t.backup = func(full bool) {
-		benchRun(b, testbed.command("backup", "create", "bench", "--wait", "--full="+strconv.FormatBool(full)))
+		benchRun(b, testbed.command("backup", "create", "bench", "--full="+strconv.FormatBool(full)))
 	}
 	t.backup(false) // joins the first one
 	t.restore = func(lsn, more string) (string, func()) {

@@ -112,7 +112,7 @@ func (s *backupStory) backups() api.Backups {
 // backUpUntil starts a backup and returns its host once a request of it is being held.
 func (s *backupStory) backUpUntil(s3 *faultyS3, method, path string) (host string) {
 	await := s3.inject(method, path, nil)
-	mustRun(s.t, "backup", "create", s.name)
+	mustRun(s.t, "backup", "create", s.name, "--wait=false")
 	await()
 	return hostOf(s.t, s.name, s.backups().Operations[0].Instance)
 }
@@ -162,7 +162,7 @@ func (s *backupStory) checkInterruptedBackups(s3 *faultyS3) {
 	s3.heal()
 	s.awaitBackupAfter(before)
 	for _, b := range s.waitIdle(s.name, 2).Backups {
-		mustRun(t, "backup", "verify", s.name, b.ID, "--wait")
+		mustRun(t, "backup", "verify", s.name, b.ID)
 	}
 }
 
@@ -176,7 +176,7 @@ func (s *backupStory) checkUnusableRepository(s3 *faultyS3) {
 	} {
 		before := s.backups()
 		s3.inject("PUT", "", respond)
-		if out := mustFail(s.t, "", "backup", "create", s.name, "--wait"); !strings.Contains(out, want) {
+		if out := mustFail(s.t, "", "backup", "create", s.name); !strings.Contains(out, want) {
 			s.t.Errorf("the failed backup does not say %q:\n%s", want, out)
 		}
 		if got := s.backups().Backups; fmt.Sprint(got) != fmt.Sprint(before.Backups) {
@@ -191,7 +191,7 @@ func (s *backupStory) checkUnusableRepository(s3 *faultyS3) {
 func raftLeader(t *testing.T) (name string) {
 	t.Helper()
 	eventually(t, "there is a Raft leader", func() (bool, string) {
-		for _, s := range getJSON[api.Servers](t, "servers").Servers {
+		for _, s := range getJSON[api.Servers](t, "system", "raft", "list").Servers {
 			if s.Role == "leader" {
 				name = s.Name
 			}
@@ -207,7 +207,7 @@ func (s *backupStory) checkInterruptedRestore(s3 *faultyS3) {
 	// No commit follows the target, although PostgreSQL needs one to stop at.
 	point := s.query(target, "clock_timestamp()")
 	await := s3.inject("PUT", "/0000", nil)
-	mustRun(t, "restore", s.name, "--to-time", point, "--confirm", s.name)
+	mustRun(t, "restore", s.name, "--to-time", point, "--confirm", s.name, "--wait=false")
 	await()
 	restartDaemonOf(t, raftLeader(t))
 	s.insertUpTo(target, 130)
@@ -250,7 +250,7 @@ func (s *backupStory) checkDamagedBackup(s3 *faultyS3) {
 		w.Header().Set("Last-Modified", "Mon, 01 Jan 2024 00:00:00 GMT")
 		_, _ = io.WriteString(w, "rubbish")
 	})
-	if out := mustFail(t, "", "restore", s.name, "--as", "broken", "--wait"); !strings.Contains(out, "is damaged") {
+	if out := mustFail(t, "", "clone", s.name, "broken"); !strings.Contains(out, "is damaged") {
 		t.Errorf("cloning a damaged backup:\n%s", out)
 	}
 	cancelActive(t, "broken", model.OpClone)
@@ -284,7 +284,7 @@ func TestRestoreWaitsForUnreachablePrimary(t *testing.T) {
 	killDaemon(t, host)
 	t.Cleanup(func() { _, _ = runCLI("", "dev", "start", host) })
 	eventually(t, "the restore is requested", func() (bool, string) { // the host may have been the Raft leader
-		out, err := runCLI("", "restore", s.name, "--confirm", s.name)
+		out, err := runCLI("", "restore", s.name, "--confirm", s.name, "--wait=false")
 		return err == nil, out
 	})
 	eventually(t, "the restore waits for the primary", func() (bool, string) {
@@ -297,10 +297,10 @@ func TestRestoreWaitsForUnreachablePrimary(t *testing.T) {
 	}
 
 	killHost(t, host)
-	mustRun(t, "restore", s.name, "--confirm", s.name, "--old-primary-is-dead", "--wait", "--timeout=100s")
+	mustRun(t, "restore", s.name, "--confirm", s.name, "--old-primary-is-dead", "--timeout=100s")
 	waitForResult(t, dsn(t, s.name), countNumbers, "100 up to 100")
 	mustRun(t, "dev", "start", host)
-	s.mustRestoreInPlace("--undo")
+	s.mustRestoreInPlace("--revert")
 	waitForResult(t, target, countNumbers, "110 up to 110")
 	purgeCluster(t, s.name)
 	waitRemoved(t, s.name)

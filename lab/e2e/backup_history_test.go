@@ -19,7 +19,7 @@ func (s *backupStory) markAndDrop(n int) (point string) {
 func (s *backupStory) expectCopy(point string, n int) string {
 	s.t.Helper()
 	name := fmt.Sprint(s.name, "-", n)
-	out := mustRun(s.t, "restore", s.name, "--to-time", point, "--as", name, "--wait", "--timeout", waitTimeout.String())
+	out := mustRun(s.t, "clone", s.name, name, "--to-time", point, "--timeout", waitTimeout.String())
 	waitForResult(s.t, dsn(s.t, name), countNumbers, fmt.Sprintf("%d up to %[1]d", n))
 	waitForResult(s.t, dsn(s.t, name), "select count(*) from pg_publication where pubname ~ '^pgctl_link'", "0")
 	purgeCluster(s.t, name)
@@ -76,9 +76,9 @@ func TestRestoreAcrossRepositoriesAndPurge(t *testing.T) {
 		t.Error("a backup that the policy keeps was deleted")
 	}
 	s.waitIdle(s.name, 1)
-	mustRun(t, "backup", "create", s.name, "--keep", "--wait")
+	mustRun(t, "backup", "create", s.name, "--no-expiry")
 	s.waitPurged()
-	wantOutput(t, mustRun(t, "backup", "prune", s.name, "--confirm", s.name), "created with --keep")
+	wantOutput(t, mustRun(t, "backup", "prune", s.name, "--confirm", s.name, "--wait=false"), "created with --no-expiry")
 	gone(second + "/moved")
 }
 
@@ -92,13 +92,13 @@ func TestRestoreBeforeMajorUpgrade(t *testing.T) {
 	s.waitIdle(s.name, 1)
 	point := s.markAndDrop(100)
 	s.version = newest
-	if out, err := runCLI(s.manifest(s.name, 1), "apply", "-f", "-", "--yes", "--wait", "--timeout=3m"); err != nil {
+	if out, err := runCLI(s.manifest(s.name, 1), "apply", "-f", "-", "--yes", "--timeout=3m"); err != nil {
 		t.Fatalf("the upgrade has failed: %v\n%s", err, out)
 	}
 	if out := mustRun(t, "backup", "list", s.name); !strings.Contains(out, "before a major upgrade") {
 		t.Errorf("the list lacks the old version:\n%s", out)
 	}
-	if out := mustFail(t, "", "restore", s.name, "--to-time", point, "--dry-run"); !strings.Contains(out, "add --as") {
+	if out := mustFail(t, "", "restore", s.name, "--to-time", point, "--dry-run"); !strings.Contains(out, "pgctl clone") {
 		t.Errorf("a restore in place across the upgrade:\n%s", out)
 	}
 	if out := s.expectCopy(point, 100); !strings.Contains(out, "PostgreSQL 15 in ") {

@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -39,10 +38,9 @@ func TestAbandonedBackupWork(t *testing.T) {
 // start runs a subcommand of pgctl backup, and returns the ID of its operation.
 func (s *backupStory) start(command string, args ...string) string {
 	s.t.Helper()
-	var op model.Operation
-	out := mustRun(s.t, append([]string{"backup", command, s.name, "-o", "json"}, args...)...)
-	if err := json.NewDecoder(strings.NewReader(out)).Decode(&op); err != nil {
-		s.t.Fatalf("%v: %s", err, out)
+	op, err := tryJSON[model.Operation](append([]string{"backup", command, s.name, "--wait=false"}, args...)...)
+	if err != nil {
+		s.t.Fatalf("pgctl backup %s: %v", command, err)
 	}
 	return fmt.Sprint(op.ID)
 }
@@ -92,13 +90,13 @@ func (s *backupStory) startEndlessBackup() (id string) {
 func (s *backupStory) checkAbandonedBackups(repository string) {
 	t := s.t
 	id := s.startEndlessBackup()
-	mustRun(t, "operations", "cancel", id)
+	mustChange(t, "operation", "cancel", id)
 	eventually(t, "the job has ended", func() (bool, string) { return scratchProcesses() == nil, "it runs" })
 	s.waitIdle(s.name, 1) // what it has stored is left for the next
 
 	id = s.startEndlessBackup()
-	mustRun(t, "restart", s.name, "--wait")
-	mustRun(t, "operations", "wait", id)
+	mustRun(t, "restart", s.name, "--yes")
+	mustRun(t, "operation", "wait", id)
 	s.waitIdle(s.name, 2)
 	s.awaitTidy(repository)
 }
@@ -111,7 +109,7 @@ func (s *backupStory) checkListAfterCancel(repository string) {
 	if len(records) != 1 || os.Remove(records[0]) != nil {
 		s.t.Fatalf("cannot remove %q", records)
 	}
-	mustRun(s.t, "operations", "cancel", id)
+	mustChange(s.t, "operation", "cancel", id)
 	eventually(s.t, "the list follows the repository", func() (bool, string) {
 		now := s.backups().Backups
 		return slices.Equal(now, before[1:]), fmt.Sprint(now)
@@ -131,7 +129,7 @@ func (s *backupStory) checkAbandonedDumps(repository string) {
 
 	id := s.start("create", "--logical")
 	awaitBlocked("1")
-	mustRun(t, "operations", "cancel", id)
+	mustChange(t, "operation", "cancel", id)
 	awaitBlocked("0")
 	s.awaitTidy(repository)
 
@@ -142,7 +140,7 @@ func (s *backupStory) checkAbandonedDumps(repository string) {
 	if _, err := holder.Exec(t.Context(), "commit"); err != nil || first == second {
 		t.Fatalf("the dumps are operations %s and %s: %v", first, second, err)
 	}
-	out := mustRun(t, "operations", "wait", second)
+	out := mustRun(t, "operation", "wait", second)
 	dumps := s.backups().Dumps
 	if len(dumps) != 2 || !strings.Contains(out, "created backup "+dumps[1].ID) || dumps[1].Size <= dumps[0].Size {
 		t.Errorf("the second request has not got a dump with the new table: %+v\n%s", dumps, out)
@@ -180,7 +178,7 @@ func (s *backupStory) checkAbandonedDrills(repository string) {
 	}
 	id := s.start("verify")
 	awaitRecovery()
-	mustRun(t, "operations", "cancel", id)
+	mustChange(t, "operation", "cancel", id)
 	s.awaitTidy(repository)
 
 	id = s.start("verify")
@@ -194,7 +192,7 @@ func (s *backupStory) checkAbandonedDrills(repository string) {
 	archive("rollback prepared 'held'")
 	killHost(t, host)
 	mustRun(t, "dev", "start", host)
-	if out := mustRun(t, "operations", "wait", id); !strings.Contains(out, "and checked it") {
+	if out := mustRun(t, "operation", "wait", id); !strings.Contains(out, "and checked it") {
 		t.Errorf("the drill was not repeated:\n%s", out)
 	}
 	s.awaitTidy(repository)
@@ -256,10 +254,10 @@ func checkOthersAreUnaffected(t *testing.T, breakDrill func(stuck *backupStory, 
 	daemon := processesOf(t, host).Daemon
 	breakDrill(stuck, repository)
 
-	mustRun(t, "backup", "create", "saved", "--wait")
+	mustRun(t, "backup", "create", "saved")
 	old, oldHost := primaryOf(t, "third")
 	if oldHost == host {
-		mustRun(t, "switchover", "third", "--wait")
+		mustRun(t, "switchover", "third", "--yes")
 		waitHealthy(t, "third", 1)
 		old, oldHost = primaryOf(t, "third")
 	}

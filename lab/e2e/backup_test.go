@@ -24,7 +24,7 @@ func TestPointInTimeRestore(t *testing.T) {
 	s := newBackupStory(t, "pitr", "15", "repository: "+archiveDir(t))
 	s.writeThroughFailovers()
 	s.checkRestores()
-	mustRun(t, "backup", "verify", s.name, "--wait")
+	mustRun(t, "backup", "verify", s.name)
 	purgeCluster(t, s.name)
 }
 
@@ -60,9 +60,9 @@ func TestPointInTimeRestoreMatrix(t *testing.T) {
 			s := newBackupStory(t, c[0], c[1], c[2])
 			s.writeThroughFailovers()
 			s.checkRestores()
-			mustRun(t, "backup", "verify", s.name, "--wait")
+			mustRun(t, "backup", "verify", s.name)
 			s.waitIdle(s.name, 2)
-			mustRun(t, "backup", "create", s.name, "--logical", "--wait")
+			mustRun(t, "backup", "create", s.name, "--logical")
 			s.checkTotalLoss()
 		})
 	}
@@ -154,7 +154,7 @@ func (s *backupStory) writeThroughFailovers() {
 		}
 		primary, host := primaryOf(t, s.name)
 		if i == 1 {
-			mustRun(t, "backup", "create", s.name, "--wait")
+			mustRun(t, "backup", "create", s.name)
 			if s.waitIdle(s.name, 2).Backups[1].Instance == primary {
 				t.Errorf("the backup was taken from the primary, %s", primary)
 			}
@@ -180,8 +180,7 @@ func (s *backupStory) checkRestores() {
 	t := s.t
 	// The first point precedes both failovers, so recovery ends on an ancestor of its target timeline.
 	first := s.name + "-first"
-	out := mustRun(t, "restore", s.name, "--to-time", s.points[0], "--as", first, "--same-spec",
-		"--wait", "--timeout", waitTimeout.String())
+	out := mustRun(t, "clone", s.name, first, "--to-time", s.points[0], "--same-spec", "--timeout", waitTimeout.String())
 	if !containsAll(out, []string{"+ data: backup ", "on timeline 1, last commit at "}) {
 		t.Errorf("the output lacks the plan or the point that was reached:\n%s", out)
 	}
@@ -199,13 +198,13 @@ func (s *backupStory) checkRestores() {
 // checkIndependent checks that a clone is a cluster of its own, and removes it.
 func (s *backupStory) checkIndependent(clone string) {
 	t := s.t
-	if mustRun(t, "password", clone, "app") == mustRun(t, "password", s.name, "app") {
+	if mustRun(t, "role", "password", clone, "app") == mustRun(t, "role", "password", s.name, "app") {
 		t.Error("the clone has the password of its source")
 	}
 	waitForResult(t, s.superuser(clone), "select subslotname is null and not subenabled from pg_subscription", "true")
 	s.waitIdle(clone, 1)
 	waitHealthy(t, clone, 1)
-	mustRun(t, "switchover", clone, "--wait")
+	mustRun(t, "switchover", clone, "--yes")
 	s.exec(dsn(t, clone), "insert into numbers values (1000) on conflict do nothing")
 	// Without a target, a restore has everything that was committed before it was requested.
 	again := clone + "-again"
@@ -217,12 +216,16 @@ func (s *backupStory) checkIndependent(clone string) {
 
 func (s *backupStory) checkRefusals() {
 	t := s.t
+	if getJSON[api.ChangeResult](t, "backup", "delete", s.name, "nothing").Changed {
+		t.Error("deleting a backup that does not exist has changed something")
+	}
+
 	for want, args := range map[string][]string{
-		"precedes the recovery window": {"restore", s.name, "--as", "x", "--to-time", "2020-01-01T00:00:00Z"},
-		"is in the future":             {"restore", s.name, "--as", "x", "--to-time", "2999-01-01T00:00:00Z"},
-		"not a time with a zone":       {"restore", s.name, "--as", "x", "--to-time", "2026-12-25 14:30"},
-		"has no backup nothing":        {"backup", "delete", s.name, "nothing"},
-		"beyond the archived WAL":      {"restore", s.name, "--as", "late", "--to-lsn", "FF/0", "--wait", "--timeout=5m"},
+		"precedes the recovery window": {"clone", s.name, "x", "--to-time", "2020-01-01T00:00:00Z"},
+		"is in the future":             {"clone", s.name, "x", "--to-time", "2999-01-01T00:00:00Z"},
+		"not a time with a zone":       {"clone", s.name, "x", "--to-time", "2026-12-25 14:30"},
+		"has no backup nothing":        {"backup", "verify", s.name, "nothing"},
+		"beyond the archived WAL":      {"clone", s.name, "late", "--to-lsn", "FF/0", "--timeout=5m"},
 	} {
 		if out := mustFail(t, "", args...); !strings.Contains(out, want) {
 			t.Errorf("pgctl %v does not say %q:\n%s", args, want, out)
@@ -239,7 +242,7 @@ func (s *backupStory) checkDrillFindsDamage(repository string) {
 	if err := os.Rename(segments[len(segments)-2], segments[0]+"-away"); err != nil {
 		t.Fatal(err)
 	}
-	out := mustFail(t, "", "backup", "verify", s.name, before[1].ID, "--wait")
+	out := mustFail(t, "", "backup", "verify", s.name, before[1].ID)
 	if !strings.Contains(out, "gap in the WAL archive") {
 		t.Errorf("a drill across a gap:\n%s", out)
 	}
@@ -255,12 +258,12 @@ func (s *backupStory) checkDrillFindsDamage(repository string) {
 		return now.Gaps == nil && now.Operations == nil, fmt.Sprintf("%+v", now)
 	})
 	if now.Backups[len(now.Backups)-1].ID == before[1].ID {
-		mustRun(t, "backup", "create", s.name, "--wait")
+		mustRun(t, "backup", "create", s.name)
 	}
 	if after := s.waitIdle(s.name, 2).Backups; after[0].ID != before[1].ID || countFiles(t, segments[0]) != 0 {
 		t.Errorf("the oldest backup or its WAL has not expired: %+v", after)
 	}
-	mustRun(t, "backup", "verify", s.name, before[1].ID, "--wait")
+	mustRun(t, "backup", "verify", s.name, before[1].ID)
 	if out := mustRun(t, "status", s.name); !strings.Contains(out, "last verified") {
 		t.Errorf("status after a drill:\n%s", out)
 	}
@@ -306,8 +309,8 @@ func TestRestoreTablespace(t *testing.T) {
 		waitRemoved(t, name)
 	}
 	check("from-wal")
-	mustRun(t, "backup", "verify", s.name, "--wait")
-	mustRun(t, "backup", "create", s.name, "--wait")
+	mustRun(t, "backup", "verify", s.name)
+	mustRun(t, "backup", "create", s.name)
 	check("from-backup")
 	purgeCluster(t, s.name)
 }
@@ -359,7 +362,7 @@ func TestRestoreWithoutPgctl(t *testing.T) {
 	}
 	mustRun(t, "secret", "set", "plain-key", "--team", "acme", "--from-file", "AGE_SECRET_KEY="+dir+"/key")
 	s := newBackupStory(t, "plain", "15", "encryptionSecret: plain-key, repository: "+repository)
-	mustRun(t, "switchover", s.name, "--wait")
+	mustRun(t, "switchover", s.name, "--yes")
 	s.exec(dsn(t, s.name), "create table if not exists numbers as select generate_series(1, 100) as n")
 	primary, _ := primaryOf(t, s.name)
 	last := switchSegment(t, s.name, primary)
@@ -369,7 +372,7 @@ func TestRestoreWithoutPgctl(t *testing.T) {
 	purgeCluster(t, s.name)
 	extract := []string{"backup", "extract", repository, s.name, dir + "/data", "--all-wal"}
 	wantOutput(t, mustFail(t, "", extract...), "encrypted with another key")
-	mustRun(t, append(extract, "--key", dir+"/key")...)
-	wantOutput(t, mustFail(t, "", append(extract, "--key", dir+"/key")...), "is not empty")
+	mustRun(t, append(extract, "--backup-key-file", dir+"/key")...)
+	wantOutput(t, mustFail(t, "", append(extract, "--backup-key-file", dir+"/key")...), "is not empty")
 	waitForResult(t, startExtracted(t, dir, "data"), countNumbers, "100 up to 100")
 }

@@ -28,7 +28,7 @@ func newSingleStory(t *testing.T, name string) (s *backupStory, repository strin
 // backUp takes a backup, and returns it.
 func (s *backupStory) backUp(flags ...string) model.BaseBackup {
 	s.t.Helper()
-	mustRun(s.t, append([]string{"backup", "create", s.name, "--wait"}, flags...)...)
+	mustRun(s.t, append([]string{"backup", "create", s.name}, flags...)...)
 	all := s.backups().Backups
 	return all[len(all)-1]
 }
@@ -74,15 +74,15 @@ func TestBackupThatFailsItsDrill(t *testing.T) {
 	s := newBackupStory(t, "judged", "15", "maxDataLoss: 5s, repository: "+repository)
 	s.commitUpTo(10)
 	proven := s.backups().Backups[0].ID
-	mustRun(t, "backup", "verify", s.name, "--wait")
+	mustRun(t, "backup", "verify", s.name)
 	s.backUp()
-	wantOutput(t, mustFail(t, "", "backup", "delete", s.name, proven), "that has passed a drill")
+	wantOutput(t, mustFail(t, "", "backup", "delete", s.name, proven, "--confirm", s.name), "that has passed a drill")
 
 	s.disorderIndex()
 	s.awaitRestorable(time.Now(), 1)
 	bad := s.backUp()
 	moment := s.commitUpTo(20)
-	wantOutput(t, mustFail(t, "", "backup", "verify", s.name, bad.ID, "--wait"), "was found bad")
+	wantOutput(t, mustFail(t, "", "backup", "verify", s.name, bad.ID), "was found bad")
 	wantOutput(t, mustRun(t, "backup", "list", s.name), "proven at ", "bad: pg_amcheck")
 	s.exec(s.superuser(s.name), "drop table if exists word")
 
@@ -98,7 +98,7 @@ func TestBackupThatFailsItsDrill(t *testing.T) {
 
 	// The backup between the two is from the same instance as the bad one.
 	target := moment.Format(time.RFC3339Nano)
-	wantOutput(t, mustRun(t, "restore", s.name, "--as", "copy", "--to-time", target, "--dry-run"), "backup "+proven)
+	wantOutput(t, mustRun(t, "clone", s.name, "copy", "--to-time", target, "--dry-run"), "backup "+proven)
 	wantOutput(t, mustRun(t, "backup", "extract", repository, s.name, t.TempDir(), "--to-time", target),
 		"extracted backup "+proven, "backup "+bad.ID+" is bad")
 
@@ -107,7 +107,7 @@ func TestBackupThatFailsItsDrill(t *testing.T) {
 		t.Errorf("the last proven backup is not kept: %s", toJSON(list))
 	}
 	waitForOutput(t, []string{"status", s.name}, "backup "+proven+" and the later WAL are held", "passed a drill")
-	mustRun(t, "backup", "verify", s.name, "--wait")
+	mustRun(t, "backup", "verify", s.name)
 	s.backUp()
 	if list := s.waitIdle(s.name, 2); list.Holds != nil {
 		t.Errorf("after a later backup is proven: %s", toJSON(list))
@@ -126,7 +126,7 @@ func TestRestoreHoldsOnlyItsBackup(t *testing.T) {
 		}
 		return file
 	}
-	wantOutput(t, mustFail(t, "", "restore", s.name, "--as", "failed", "--mask", mask("table renamed;"), "--wait"),
+	wantOutput(t, mustFail(t, "", "clone", s.name, "failed", "--mask", mask("table renamed;")),
 		"the mask has failed")
 	if list := s.backups(); list.Backups[0].Verdict().Bad() {
 		t.Errorf("a mask has made the backup bad: %s", toJSON(list))
@@ -134,7 +134,7 @@ func TestRestoreHoldsOnlyItsBackup(t *testing.T) {
 	held := s.backUp().ID
 	s.waitIdle(s.name, 1)
 
-	mustRun(t, "restore", s.name, "--as", "slow", "--mask", mask("select pg_sleep(3600);"))
+	mustRun(t, "clone", s.name, "slow", "--mask", mask("select pg_sleep(3600);"), "--wait=false")
 	s.backUp()
 	s.backUp()
 	if list := s.waitIdle(s.name, 2); list.Backups[0].ID != held {
@@ -144,7 +144,7 @@ func TestRestoreHoldsOnlyItsBackup(t *testing.T) {
 		waitForOutput(t, args, "backup "+held+" and the later WAL are held", "slow is being restored")
 	}
 
-	mustRun(t, "delete", "slow", "--confirm", "slow", "--keep", "0")
+	mustRun(t, "delete", "slow", "--confirm", "slow", "--keep", "0", "--wait=false")
 	s.awaitStatus("the hold has ended", func(status api.ClusterStatus) bool { return status.Notes == nil })
 	s.backUp()
 	s.waitIdle(s.name, 1)
@@ -171,7 +171,7 @@ func TestRestoreTakesDamagedBackupAfterGap(t *testing.T) {
 		newest = list.Backups[len(list.Backups)-1]
 		return newest.Damage != "" && len(list.Gaps) == 1, toJSON(list)
 	})
-	wantOutput(t, mustRun(t, "restore", s.name, "--as", "copy"), "backup "+newest.ID, "invalid checksum in page 1")
+	wantOutput(t, mustRun(t, "clone", s.name, "copy", "--wait=false"), "backup "+newest.ID, "invalid checksum in page 1")
 	waitForResult(t, dsn(t, "copy"), countNumbers, "20 up to 20")
 	wantOutput(t, mustRun(t, "backup", "extract", repository, s.name, t.TempDir(), "--all-wal"),
 		"extracted backup "+newest.ID, "invalid checksum in page 1")
@@ -198,12 +198,12 @@ func TestRestoreReadsWALOfBothRepositories(t *testing.T) {
 		return strings.Contains(out, "host "+host+" is unreachable"), out
 	})
 	eventually(t, "the cluster is deleted", func() (bool, string) {
-		out, err := runCLI("", "delete", s.name, "--confirm", s.name, "--keep", "0s")
+		out, err := runCLI("", "delete", s.name, "--confirm", s.name, "--keep", "0s", "--wait=false")
 		return err == nil, out
 	})
 	s.awaitPurge()
 
-	mustRun(t, "restore", s.name, "--as", "copy", "--wait")
+	mustRun(t, "clone", s.name, "copy")
 	waitForResult(t, dsn(t, "copy"), countNumbers, "20 up to 20")
 }
 
@@ -224,10 +224,10 @@ func TestDamageThatARestoreFindsIsRemembered(t *testing.T) {
 		}
 	}
 
-	wantOutput(t, mustRun(t, "restore", s.name, "--as", "copy", "--wait"), "backup "+spoiled+" was found bad")
+	wantOutput(t, mustRun(t, "clone", s.name, "copy"), "backup "+spoiled+" was found bad")
 	waitForResult(t, dsn(t, "copy"), countNumbers, "10 up to 10")
 	waitForOutput(t, []string{"backup", "list", s.name}, "bad: packs-"+spoiled)
-	if plan := mustRun(t, "restore", s.name, "--as", "again", "--dry-run"); strings.Contains(plan, spoiled) {
+	if plan := mustRun(t, "clone", s.name, "again", "--dry-run"); strings.Contains(plan, spoiled) {
 		t.Errorf("the next restore plans with the bad backup:\n%s", plan)
 	}
 }

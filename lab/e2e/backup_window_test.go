@@ -92,7 +92,7 @@ func TestBackupFollowsGap(t *testing.T) {
 		!strings.Contains(status.Backups, " and from ") {
 		t.Errorf("rows were archived by %s and lost by %s, but the status is %+v", before, lost, status)
 	}
-	out := mustFail(t, "", "restore", s.name, "--as", "copy", "--to-time", lost.Format(time.RFC3339Nano), "--dry-run")
+	out := mustFail(t, "", "clone", s.name, "copy", "--to-time", lost.Format(time.RFC3339Nano), "--dry-run")
 	if !strings.Contains(out, "gap in the WAL archive") {
 		t.Errorf("planning a restore into the gap:\n%s", out)
 	}
@@ -140,7 +140,7 @@ func TestBackupWindowUnderFaults(t *testing.T) {
 	waitForEvent(t, s.name, filepath.Base(file)+" is missing")
 	status := s.awaitRestorable(time.Now(), 2)
 	target := status.Windows[0].End.Time.Format(time.RFC3339Nano)
-	mustRun(t, "restore", s.name, "--as", "copy", "--to-time", target, "--wait")
+	mustRun(t, "clone", s.name, "copy", "--to-time", target)
 	if err := os.Rename(away, file); err != nil {
 		t.Fatal(err)
 	}
@@ -181,7 +181,7 @@ func TestRestoreAfterLossOfOnlyInstance(t *testing.T) {
 	s.awaitStatus("the status advises a restore", func(status api.ClusterStatus) bool {
 		return strings.Contains(fmt.Sprint(status.Problems), "--to-time TIME --old-primary-is-dead")
 	})
-	wantOutput(t, mustRun(t, "restore", s.name, "--as", "copy", "--dry-run"), "host "+host+" is unreachable")
+	wantOutput(t, mustRun(t, "clone", s.name, "copy", "--dry-run"), "host "+host+" is unreachable")
 	s.mustRestoreInPlace("--to-time", target.Format(time.RFC3339Nano), "--old-primary-is-dead")
 	waitForResult(t, dsn(t, s.name), countNumbers, "10 up to 10")
 }
@@ -197,7 +197,7 @@ func TestBackupRepositoryIsRenamed(t *testing.T) {
 	}
 	s.backup += "-link"
 	apply(t, s.manifest(s.name, 1))
-	mustRun(t, "backup", "prune", s.name, "--confirm", s.name)
+	mustRun(t, "backup", "prune", s.name, "--confirm", s.name, "--wait=false")
 	eventually(t, "the earlier series is gone", func() (bool, string) {
 		list := s.backups()
 		return len(list.Earlier) == 0, toJSON(list)
@@ -216,7 +216,7 @@ func TestRepositoryChangesWithoutDaemon(t *testing.T) {
 	killDaemon(t, host)
 	s.backup += "/other"
 	eventually(t, "the change", func() (bool, string) { // the daemon may have been the Raft leader
-		out, err := runCLI(s.manifest(s.name, 1), "apply", "-f", "-", "--yes", "--confirm", s.name)
+		out, err := runCLI(s.manifest(s.name, 1), "apply", "-f", "-", "--yes", "--confirm", s.name, "--wait=false")
 		return err == nil, out
 	})
 	if earlier := s.backups().Earlier; len(earlier) != 1 || !reaches(earlier[0].Windows, shown.Add(-time.Microsecond)) {

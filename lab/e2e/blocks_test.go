@@ -66,20 +66,20 @@ func TestDamagedPageIsRepaired(t *testing.T) {
 	const digest = "select md5(string_agg(string_agg, '' order by n)) from bulk"
 	want := s.query(target, digest)
 	w := startWriter(t, s.name)
-	wantOutput(t, mustRun(t, "backup", "scrub", s.name, "--wait"), "found no damage")
+	wantOutput(t, mustRun(t, "backup", "scrub", s.name), "found no damage")
 	damaged, _ := primaryOf(t, s.name)
 	s.damagePage(damaged)
-	mustRun(t, "settings", "set", "scrub.interval", "2s")
+	mustRun(t, "system", "setting", "set", "scrub.interval", "2s")
 	waitForEvent(t, s.name, damaged+" is damaged", "page 1 of base/")
-	mustRun(t, "settings", "set", "scrub.interval", "off")
+	mustRun(t, "system", "setting", "set", "scrub.interval", "off")
 	waitForEvent(t, s.name, damaged+" has fetched", "had the rest already")
 	waitHealthy(t, s.name, 1)
 	if primary, _ := primaryOf(t, s.name); primary == damaged || instanceFiles(t, s.name, "*.diverged-*/pgdata") != 1 {
 		t.Errorf("the primary is %s, or the damaged files are not kept", primary)
 	}
-	mustRun(t, "backup", "scrub", s.name, "--wait")
+	mustRun(t, "backup", "scrub", s.name)
 
-	mustRun(t, "pause", s.name)
+	mustRun(t, "cluster", "pause", s.name)
 	s.exec(s.superuser(s.name), "vacuum freeze bulk")
 	s.exec(s.superuser(s.name), "checkpoint")
 	s.exec(target, "create table if not exists replayed as select 1")
@@ -87,12 +87,12 @@ func TestDamagedPageIsRepaired(t *testing.T) {
 	standby := "host=" + sockets + " port=" + port + " user=pgctl dbname=app"
 	waitForResult(t, standby, "select count(*) from replayed", "1")
 	s.damagePage(damaged)
-	mustRun(t, "backup", "create", s.name, "--wait")
+	mustRun(t, "backup", "create", s.name)
 	if b := s.waitIdle(s.name, 2).Backups[1]; b.Instance == damaged || b.Damage != "" {
 		t.Errorf("the backup after one that has found damage: %+v", b)
 	}
-	wantOutput(t, mustFail(t, "", "backup", "scrub", s.name, "--wait"), damaged+" is damaged")
-	mustRun(t, "resume", s.name)
+	wantOutput(t, mustFail(t, "", "backup", "scrub", s.name), damaged+" is damaged")
+	mustRun(t, "cluster", "resume", s.name)
 	eventually(t, "the standby is repaired", func() (bool, string) {
 		return instanceFiles(t, s.name, "*.diverged-*/pgdata") == 2, "its directory has not been replaced"
 	})
@@ -130,15 +130,15 @@ func TestBackupsMatchTheirSource(t *testing.T) {
 			for sql := range strings.SplitSeq(step, "; ") {
 				s.exec(target, sql)
 			}
-			mustRun(t, "backup", "create", s.name, "--wait")
+			mustRun(t, "backup", "create", s.name)
 			extracted := filepath.Join(t.TempDir(), "data")
 			mustRun(t, "backup", "extract", repository, s.name, extracted)
 			if err := compareRelations(dataDirOf(t, s.name, s.name+"-0"), extracted); err != nil {
 				t.Errorf("PostgreSQL %s, after %s: %v", version, step, err)
 			}
 		}
-		mustRun(t, "backup", "verify", s.name, "--wait")
-		mustRun(t, "backup", "scrub", s.name, "--wait")
+		mustRun(t, "backup", "verify", s.name)
+		mustRun(t, "backup", "scrub", s.name)
 		purgeCluster(t, s.name)
 	}
 }
@@ -176,7 +176,7 @@ func TestCopiesKeepWhatTheyHave(t *testing.T) {
 	s.fillTable(target, megabytes)
 	s.exec(target, "vacuum freeze bulk")
 	s.exec(s.superuser(s.name), "checkpoint")
-	mustRun(t, "backup", "create", s.name, "--full", "--wait")
+	mustRun(t, "backup", "create", s.name, "--full")
 	before := s.waitIdle(s.name, 2)
 	whole := before.Backups[1].Stored
 
@@ -187,7 +187,7 @@ func TestCopiesKeepWhatTheyHave(t *testing.T) {
 		}
 		s3.service.ServeHTTP(w, r)
 	})
-	mustRun(t, "backup", "create", s.name, "--full")
+	mustRun(t, "backup", "create", s.name, "--full", "--wait=false")
 	eventually(t, "90% are stored", func() (bool, string) { return sent.Load() > whole*9/10, fmt.Sprint(sent.Load()) })
 	restartDaemonOf(t, hostOf(t, s.name, s.backups().Operations[0].Instance))
 	s3.heal()
@@ -219,23 +219,23 @@ func TestKeptBackupOutlivesItsWindow(t *testing.T) {
 	s := newBackupStory(t, "kept", "15", "repository: "+repository)
 	target := dsn(t, s.name)
 	s.insertUpTo(target, 100)
-	mustRun(t, "switchover", s.name, "--wait")
-	mustRun(t, "backup", "create", s.name, "--keep", "--wait")
+	mustRun(t, "switchover", s.name, "--yes")
+	mustRun(t, "backup", "create", s.name, "--no-expiry")
 	kept := s.waitIdle(s.name, 2).Backups[1].ID
 	for n := range 4 {
 		s.insertUpTo(target, 200+n)
 		s.exec(s.superuser(s.name), "checkpoint")
-		mustRun(t, "backup", "create", s.name, "--full", "--wait")
+		mustRun(t, "backup", "create", s.name, "--full")
 	}
 	now := s.waitIdle(s.name, 3)
 	if b := now.Backups[0]; b.ID != kept || !b.Detached || len(now.Windows) != 1 || now.Windows[0].Start.LSN <= b.End {
 		t.Errorf("after four more backups: %+v", now)
 	}
-	mustRun(t, "backup", "verify", s.name, kept, "--wait")
-	wantOutput(t, mustRun(t, "restore", s.name, "--backup", kept, "--as", "old", "--wait"), "as of its end")
+	mustRun(t, "backup", "verify", s.name, kept)
+	wantOutput(t, mustRun(t, "clone", s.name, "old", "--backup", kept), "as of its end")
 	waitForResult(t, dsn(t, "old"), countNumbers, "100 up to 100")
 	waitHealthy(t, s.name, 1)
-	mustRun(t, "backup", "delete", s.name, kept, "--wait")
+	mustChange(t, "backup", "delete", s.name, kept, "--confirm", s.name)
 	if n := countFiles(t, filepath.Join(repository, s.name, "*", "*-"+kept)); n > 0 {
 		t.Errorf("%d directories of the deleted backup are left", n)
 	}
@@ -257,7 +257,7 @@ func TestDamageFoundByQueryIsRepaired(t *testing.T) {
 	s.exec(dsn(t, s.name), "create table if not exists replayed as select 1")
 	waitForResult(t, standby, "select count(*) from replayed", "1")
 	s.damagePage(damaged.Name)
-	mustRun(t, "restart", s.name, damaged.Name, "--wait") // empties its buffers
+	mustRun(t, "restart", damaged.Name, "--yes") // empties its buffers
 	eventually(t, "a query fails", func() (bool, string) {
 		_, err := queryText(t, standby, "select count(*) from bulk")
 		return err != nil && strings.Contains(err.Error(), "invalid page"), fmt.Sprint(err)
@@ -283,10 +283,10 @@ func TestDamageThatADrillFindsIsRepaired(t *testing.T) {
 		w.Header().Set("Last-Modified", "Mon, 01 Jan 2024 00:00:00 GMT")
 		_, _ = io.WriteString(w, "rubbish")
 	})
-	wantOutput(t, mustRun(t, "backup", "verify", s.name, "--wait"), "replaced by intact copies")
+	wantOutput(t, mustRun(t, "backup", "verify", s.name), "replaced by intact copies")
 	waitForEvent(t, s.name, "repaired 1 damaged")
 	s.commitUpTo(10)
-	mustRun(t, "restore", s.name, "--as", "copy", "--backup", first, "--wait")
+	mustRun(t, "clone", s.name, "copy", "--backup", first)
 	waitForResult(t, dsn(t, "copy"), countNumbers, "10 up to 10")
 }
 
@@ -303,8 +303,8 @@ func TestDrillWithOtherCollationVersions(t *testing.T) {
 			operator 4 >=, operator 5 >, function 1 compare(int, int);
 		create table word as select generate_series(1, 100) n; create index on word (n ranked);`+
 		define+"'begin return -n; end'")
-	mustRun(t, "backup", "create", s.name, "--wait")
-	wantOutput(t, mustFail(t, "", "backup", "verify", s.name, "--wait"), "item order invariant violated")
+	mustRun(t, "backup", "create", s.name)
+	wantOutput(t, mustFail(t, "", "backup", "verify", s.name), "item order invariant violated")
 
 	holder, err := pgx.Connect(t.Context(), strings.Replace(admin, "dbname=app", "dbname=postgres", 1))
 	if err != nil {
@@ -313,8 +313,8 @@ func TestDrillWithOtherCollationVersions(t *testing.T) {
 	defer holder.Close(t.Context())
 	mustExec(t, holder, "begin; lock pg_collation in share mode") // keeps the primary from refreshing the versions
 	s.exec(admin, "update pg_database set datcollversion = '1.0' where datname = 'app'")
-	mustRun(t, "backup", "create", s.name, "--wait")
-	wantOutput(t, mustRun(t, "backup", "verify", s.name, "--wait"), "only the tables have passed pg_amcheck")
+	mustRun(t, "backup", "create", s.name)
+	wantOutput(t, mustRun(t, "backup", "verify", s.name), "only the tables have passed pg_amcheck")
 }
 
 // pg_rewind copies a bad page, as it may copy a torn one. Replay replaces it only in memory, which is no damage.
@@ -335,7 +335,7 @@ func TestScrubAfterRewind(t *testing.T) {
 	s.damagePage(primary)
 	mustRun(t, "dev", "start", stray.Host)
 	waitHealthy(t, s.name, 1)
-	if out := mustFail(t, "", "backup", "scrub", s.name, "--wait"); strings.Contains(out, stray.Name+" is damaged") {
+	if out := mustFail(t, "", "backup", "scrub", s.name); strings.Contains(out, stray.Name+" is damaged") {
 		t.Fatal(out)
 	}
 	waitForResult(t, target, "select count(*) from bulk", "1000")
@@ -348,13 +348,13 @@ func TestScrubOutlastsRestart(t *testing.T) {
 	const name = "restarted"
 	apply(t, manifest(name, 1))
 	waitHealthy(t, name, 0)
-	mustRun(t, "settings", "set", "scrub.rate", "1M") // about 25 seconds
-	defer mustRun(t, "settings", "set", "scrub.rate", "20Mi")
-	mustRun(t, "settings", "set", "scrub.interval", "2s")
-	defer mustRun(t, "settings", "set", "scrub.interval", "off")
+	mustRun(t, "system", "setting", "set", "scrub.rate", "1M") // about 25 seconds
+	defer mustRun(t, "system", "setting", "set", "scrub.rate", "20Mi")
+	mustRun(t, "system", "setting", "set", "scrub.interval", "2s")
+	defer mustRun(t, "system", "setting", "set", "scrub.interval", "off")
 	var id string
 	eventually(t, "a scrub is reading", func() (bool, string) {
-		all := getJSON[[]model.Operation](t, "operations")
+		all := getJSON[[]model.Operation](t, "operation", "list")
 		for _, op := range all {
 			if op.Cluster == name && op.Kind == model.OpScrub && op.Phase == model.OpRunning {
 				id = fmt.Sprint(op.ID)
@@ -362,9 +362,9 @@ func TestScrubOutlastsRestart(t *testing.T) {
 		}
 		return id != "", toJSON(all)
 	})
-	mustRun(t, "settings", "set", "scrub.interval", "off")
-	mustRun(t, "settings", "set", "scrub.rate", "20Mi") // for the second reading
-	mustRun(t, "restart", name, "--wait")
-	wantOutput(t, mustRun(t, "operations", "wait", id, operationTimeout), "found no damage")
+	mustRun(t, "system", "setting", "set", "scrub.interval", "off")
+	mustRun(t, "system", "setting", "set", "scrub.rate", "20Mi") // for the second reading
+	mustRun(t, "restart", name, "--yes")
+	wantOutput(t, mustRun(t, "operation", "wait", id, operationTimeout), "found no damage")
 	purgeCluster(t, name)
 }

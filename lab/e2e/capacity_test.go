@@ -12,7 +12,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-// hostRoom is an entry of pgctl hosts.
+// hostRoom is an entry of pgctl host list.
 type hostRoom struct {
 	Name, DataCenter string
 	Room             api.HostRoom
@@ -21,7 +21,7 @@ type hostRoom struct {
 func memoryLeft(t *testing.T) map[string]int64 {
 	t.Helper()
 	left := map[string]int64{}
-	for _, h := range getJSON[[]hostRoom](t, "hosts") {
+	for _, h := range getJSON[[]hostRoom](t, "host", "list") {
 		if h.Room.Memory.Left == nil || h.Room.CPU.Total == 0 || len(h.Room.Pools) == 0 {
 			t.Fatalf("%s reports %+v", h.Name, h.Room)
 		}
@@ -49,7 +49,9 @@ func TestCapacity(t *testing.T) {
 	outputs := make([]string, 5)
 	errs := make([]error, 5)
 	for n := range outputs {
-		wg.Go(func() { outputs[n], errs[n] = runCLI(large(fmt.Sprint("large", n), need), "apply", "-f", "-") })
+		wg.Go(func() {
+			outputs[n], errs[n] = runCLI(large(fmt.Sprint("large", n), need), "apply", "-f", "-", "--wait=false")
+		})
 	}
 	wg.Wait()
 	var created []string
@@ -73,15 +75,13 @@ func TestCapacity(t *testing.T) {
 	}
 
 	_, other := primaryOf(t, created[1])
-	if out := mustFail(t, "", "move", created[0]+"-0", "--to", other); !strings.Contains(out, other+" has ") {
-		t.Errorf("move to a full host:\n%s", out)
-	}
+	wantOutput(t, mustFail(t, "", "instance", "move", created[0]+"-0", "--to-host", other), other+" has ")
 	grown := large(created[0], need*2)
 	if out := mustFail(t, grown, "apply", "-f", "-"); !strings.Contains(out, field+"the growth of") {
 		t.Errorf("growth:\n%s", out)
 	}
-	mustRun(t, "settings", "set", "overcommit.memory", "2")
-	defer mustRun(t, "settings", "set", "overcommit.memory", "null")
+	mustRun(t, "system", "setting", "set", "overcommit.memory", "2")
+	defer mustRun(t, "system", "setting", "set", "overcommit.memory", "null")
 	apply(t, grown)
 }
 
@@ -124,29 +124,27 @@ func TestTuningAndMove(t *testing.T) {
 		return slices.ContainsFunc(getJSON[api.ClusterDetail](t, "show", name).Instances,
 			func(i api.InstanceDetail) bool { return i.Host == host })
 	})
-	if out := mustFail(t, "", "move", old, "--to", free[0]); !containsAll(out, []string{"switch over", "--yes"}) {
-		t.Errorf("move without confirmation:\n%s", out)
-	}
+	wantOutput(t, mustFail(t, "", "instance", "move", old, "--to-host", free[0]), "switch over", "--yes")
 	// The closed window holds the move before its switchover.
-	mustRun(t, "move", old, "--to", free[1], "--yes")
-	running := getJSON[api.InstanceMove](t, "move", old, "--to", free[1], "--dry-run").Operation
+	mustRun(t, "instance", "move", old, "--to-host", free[1], "--yes", "--wait=false")
+	running := getJSON[api.InstanceMove](t, "instance", "move", old, "--to-host", free[1], "--dry-run").Operation
 	eventually(t, "the move waits for the window", func() (bool, string) {
-		out := mustRun(t, "operations", name)
+		out := mustRun(t, "operation", "list", name)
 		return strings.Contains(out, "waits for the maintenance window"), out
 	})
-	mustRun(t, "operations", "cancel", fmt.Sprint(running))
+	mustChange(t, "operation", "cancel", fmt.Sprint(running))
 	eventually(t, "the canceled copy is gone", func() (bool, string) {
 		instances := readDetail(t, name).Instances
 		return len(instances) == 2 && countEvents(t, name, model.EventDataRemoved) == 1, fmt.Sprint(instances)
 	})
-	move := getJSON[api.InstanceMove](t, "move", old, "--to", free[0], "--dry-run")
-	mustRun(t, "move", old, "--to", free[0], "--yes")
+	move := getJSON[api.InstanceMove](t, "instance", "move", old, "--to-host", free[0], "--dry-run")
+	mustRun(t, "instance", "move", old, "--to-host", free[0], "--yes", "--wait=false")
 	restartDaemonOf(t, raftLeader(t))
 	waitHealthy(t, name, 2)
 	if primary, _ := primaryOf(t, name); primary != old || move.Wait == nil {
 		t.Fatalf("the primary is %s while the window is closed; the plan was %+v", primary, move)
 	}
-	mustRun(t, "move", old, "--to", free[0], "--yes", "--now", "--wait", "--timeout", waitTimeout.String())
+	mustRun(t, "instance", "move", old, "--to-host", free[0], "--yes", "--now", "--timeout", waitTimeout.String())
 	waitHealthy(t, name, 1)
 	if primary, host := primaryOf(t, name); primary != move.Replacement || host != free[0] {
 		t.Errorf("the primary is %s on %s after %+v", primary, host, move)
@@ -159,7 +157,7 @@ func TestTuningAndMove(t *testing.T) {
 
 	for _, i := range getJSON[api.ClusterDetail](t, "show", name).Instances {
 		if i.Name != move.Replacement {
-			mustRun(t, "move", i.Name, "--to", free[1], "--yes", "--wait", "--timeout", waitTimeout.String())
+			mustRun(t, "instance", "move", i.Name, "--to-host", free[1], "--yes", "--timeout", waitTimeout.String())
 		}
 	}
 	waitHealthy(t, name, 1)

@@ -41,7 +41,7 @@ func newPublisherAtLevel(t *testing.T, major int, walLevel string, instances int
 			})
 		}
 		eventually(t, "all hosts have the version", func() (bool, string) {
-			hosts := toJSON(getJSON[[]api.HostDetail](t, "hosts"))
+			hosts := toJSON(getJSON[[]api.HostDetail](t, "host", "list"))
 			return strings.Count(hosts, strconv.Quote(p.bin)) == len(playgroundHosts), hosts
 		})
 		waitForHosts(t)
@@ -68,8 +68,8 @@ func (p *publisher) subscribe(instances int, options string, extra ...string) {
 	apply(p.t, manifest("sink", instances, extra...))
 	waitHealthy(p.t, "sink", instances-1)
 	p.exec(dsn(p.t, "sink"), "create table numbers (n int primary key); create table junk (x text)")
-	source := strings.TrimSpace(mustRun(p.t, "dsn", p.name, "--bulk", "--keywords", "--user", "app")) +
-		" password=" + strings.TrimSpace(mustRun(p.t, "password", p.name, "app"))
+	source := strings.TrimSpace(mustRun(p.t, "dsn", p.name, "--bulk", "--format", "keywords", "--user", "app")) +
+		" password=" + strings.TrimSpace(mustRun(p.t, "role", "password", p.name, "app"))
 	p.exec(p.superuser("sink"), fmt.Sprintf("create subscription sub connection $$%s$$ publication feed with (%s)",
 		source, options))
 	waitForResult(p.t, p.superuser("sink"), "select count(*) from pg_subscription_rel where srsubstate = 'r'", "2")
@@ -159,7 +159,7 @@ func (r *receiver) rows(table string) map[int]bool {
 func (p *publisher) awaitCopies(slots, standbys int) {
 	p.t.Helper()
 	eventually(p.t, "the slots are protected", func() (bool, string) {
-		all := getJSON[[]api.SlotStatus](p.t, "slots", p.name)
+		all := getJSON[[]api.SlotStatus](p.t, "cluster", "slot", "list", p.name)
 		protected := len(all) == slots
 		for _, s := range all {
 			protected = protected && len(s.ProtectedOn) == standbys
@@ -254,7 +254,7 @@ func testSlotsSurvive(t *testing.T, major int) {
 		primary, _ := primaryOf(t, p.name)
 		for _, i := range getJSON[api.ClusterDetail](t, "show", p.name).Instances {
 			if i.Name != primary && i.Host != sinkHost {
-				mustRun(t, "switchover", p.name, "--to", i.Name, "--wait")
+				mustRun(t, "switchover", p.name, "--to", i.Name, "--yes")
 				break
 			}
 		}
@@ -274,16 +274,16 @@ func testSlotsSurvive(t *testing.T, major int) {
 		p.awaitCopies(2, 2)
 		return
 	}
-	step(func() { mustRun(t, "restart", p.name, "--wait") })
+	step(func() { mustRun(t, "restart", p.name, "--yes") })
 	step(func() {
-		standby := getJSON[[]api.SlotStatus](t, "slots", p.name)[0].ProtectedOn[0]
-		mustRun(t, "reinit", p.name, standby, "--wait")
+		standby := getJSON[[]api.SlotStatus](t, "cluster", "slot", "list", p.name)[0].ProtectedOn[0]
+		mustRun(t, "instance", "reinit", standby, "--yes")
 		p.awaitCopies(2, 2)
-		mustRun(t, "switchover", p.name, "--to", standby, "--wait")
+		mustRun(t, "switchover", p.name, "--to", standby, "--yes")
 	})
 	p.exec(p.superuser("sink"), "drop subscription sub")
 	p.awaitCopies(1, 2)
-	for _, standby := range getJSON[[]api.SlotStatus](t, "slots", p.name)[0].ProtectedOn {
+	for _, standby := range getJSON[[]api.SlotStatus](t, "cluster", "slot", "list", p.name)[0].ProtectedOn {
 		sockets, port := socketOf(t, p.name, standby)
 		waitForResult(t, "user=pgctl dbname=app host="+sockets+" port="+port,
 			"select string_agg(slot_name, ' ') from pg_replication_slots where slot_type = 'logical'", "recv")
@@ -299,7 +299,7 @@ func TestSlotsInLeaseMode(t *testing.T) {
 	p.subscribe(1, "enabled", "pgctl: {placement: {dataCenters: [c]}}")
 	p.awaitCopies(2, 1)
 	p.write()
-	mustRun(t, "switchover", p.name, "--wait")
+	mustRun(t, "switchover", p.name, "--yes")
 	p.awaitCopies(2, 1)
 	p.awaitSubscriber()
 	lost := p.getAhead(100, false)
@@ -322,27 +322,27 @@ func TestSlotOfPausedConsumer(t *testing.T) {
 		primary, _ := primaryOf(t, p.name)
 		logStandbySnapshot(t, p.name, primary)
 		_, err := queryText(t, dsn(t, p.name), takeInserts)
-		out := mustRun(t, "slots", p.name, "-o", "json")
+		out := mustRun(t, "cluster", "slot", "list", p.name, "-o", "json")
 		return strings.Contains(out, "protectedOn"), fmt.Sprint(err, out)
 	})
 	p.write()
 	for range 2 {
-		mustRun(t, "switchover", p.name, "--wait")
+		mustRun(t, "switchover", p.name, "--yes")
 		p.awaitCopies(1, 1)
 	}
 	waitForResult(t, dsn(t, p.name), strings.Replace(takeInserts, "_get_", "_peek_", 1), "100")
 
-	mustRun(t, "reinit", p.name, "feed-1", "--wait")
+	mustRun(t, "instance", "reinit", "feed-1", "--yes")
 	p.awaitStatus("degraded", "idle is unprotected", "when the consumer has advanced")
-	wantOutput(t, mustFail(t, "", "switchover", p.name), "would lose logical slot idle", "--allow-slot-loss")
-	mustRun(t, "restart", p.name, "--wait") // in place
+	wantOutput(t, mustFail(t, "", "switchover", p.name, "--yes"), "would lose logical slot idle", "--allow-slot-loss")
+	mustRun(t, "restart", p.name, "--yes") // in place
 	p.awaitStatus("idle is unprotected")
-	mustRun(t, "switchover", p.name, "--allow-slot-loss", "--wait")
+	mustRun(t, "switchover", p.name, "--allow-slot-loss", "--yes")
 	p.awaitStatus("idle is lost", "switchover feed --to feed-0")
-	mustRun(t, "switchover", p.name, "--to", "feed-0", "--wait")
+	mustRun(t, "switchover", p.name, "--to", "feed-0", "--yes")
 	waitForResult(t, dsn(t, p.name), takeInserts, "100")
 	eventually(t, "the slot no longer counts as lost", func() (bool, string) {
-		slot := getJSON[[]api.SlotStatus](t, "slots", p.name)[0]
+		slot := getJSON[[]api.SlotStatus](t, "cluster", "slot", "list", p.name)[0]
 		return slot.Gap == "" && slot.State == model.SlotUsable, toJSON(slot)
 	})
 }
@@ -355,16 +355,16 @@ func TestSlotStaysLostAfterRestore(t *testing.T) {
 		"pgctl: {backup: {repository: "+archiveDir(t)+"}}")
 	p.awaitCopies(1, 0)
 	p.subscribe(1, "create_slot = false")
-	mustRun(t, "backup", "create", p.name, "--wait")
+	mustRun(t, "backup", "create", p.name)
 	p.write()
 	lsn, _ := queryText(t, p.superuser(p.name), "select pg_current_wal_lsn()")
 	p.exec(dsn(t, p.name), "insert into junk select repeat('x', 1000) from generate_series(1, 30000)")
 	waitForResult(t, dsn(t, "sink"), "select count(*) from junk", "30000")
 	wantOutput(t, mustRun(t, "restore", p.name, "--to-lsn", lsn, "--dry-run"), "logical slot sub may be lost")
-	mustRun(t, "restore", p.name, "--to-lsn", lsn, "--confirm", p.name, "--wait")
-	p.awaitStatus("degraded", "sub is lost", "--forget sub")
+	mustRun(t, "restore", p.name, "--to-lsn", lsn, "--confirm", p.name)
+	p.awaitStatus("degraded", "sub is lost", "cluster slot forget feed sub")
 	p.awaitSubscriberError()
-	mustRun(t, "slots", p.name, "--forget", "sub") // without resynchronizing the subscriber
+	mustChange(t, "cluster", "slot", "forget", p.name, "sub") // without resynchronizing the subscriber
 	p.awaitStatus("degraded", "may have missed changes", "while the WAL ended")
 }
 
@@ -384,11 +384,11 @@ func TestRollbackFailsTheSubscriber(t *testing.T) {
 	p.write()
 	p.awaitSubscriber()
 
-	wantOutput(t, mustRun(t, "major-upgrade", "rollback", p.name, "--dry-run"), "logical slot sub may be lost")
-	mustRun(t, "major-upgrade", "rollback", p.name, "--confirm", p.name, "--wait")
+	wantOutput(t, mustRun(t, "upgrade", "rollback", p.name, "--dry-run"), "logical slot sub may be lost")
+	mustRun(t, "upgrade", "rollback", p.name, "--confirm", p.name)
 	p.write()
 	p.awaitSubscriberError()
-	p.awaitStatus("degraded", "sub is lost", "--forget sub")
+	p.awaitStatus("degraded", "sub is lost", "cluster slot forget feed sub")
 
 	// A new slot of that name works, even before the loss is acknowledged.
 	for _, sql := range []string{
@@ -399,7 +399,7 @@ func TestRollbackFailsTheSubscriber(t *testing.T) {
 	p.exec(dsn(t, "sink"), "drop table numbers, junk")
 	p.subscribe(1, "synchronous_commit = on")
 	p.awaitStatus("created again")
-	mustRun(t, "restart", p.name, "--wait")
+	mustRun(t, "restart", p.name, "--yes")
 	p.write()
 	waitForResult(t, dsn(t, "sink"), countNumbers, "200 up to 300")
 }
@@ -411,12 +411,12 @@ func TestUndoReturnsTheSlot(t *testing.T) {
 	p := newPublisher(t, 15, 1, "pgctl: {backup: {repository: "+archiveDir(t)+"}}")
 	p.subscribe(1, "synchronous_commit = on")
 	p.awaitCopies(1, 0)
-	mustRun(t, "backup", "create", p.name, "--wait")
+	mustRun(t, "backup", "create", p.name)
 	p.write()
-	mustRun(t, "restore", p.name, "--confirm", p.name, "--wait")
+	mustRun(t, "restore", p.name, "--confirm", p.name)
 	p.awaitSubscriberError()
 
-	mustRun(t, "restore", p.name, "--undo", "--confirm", p.name, "--wait")
+	mustRun(t, "restore", p.name, "--revert", "--confirm", p.name)
 	p.write()
 	p.awaitSubscriber()
 }
@@ -508,18 +508,18 @@ func TestSlotStaysLostAfterTotalLoss(t *testing.T) {
 	lost := usePlayground(t, "lost")
 	p := newPublisher(t, 15, 1, "patroni: {slots: {idle: {type: logical, database: app, plugin: test_decoding}}}")
 	p.waitIdle(p.name, 1)
-	mustRun(t, "password", p.name, "app", "--rotate")
+	mustRun(t, "role", "rotate", p.name, "app", "--yes")
 	kit := writeKit(t)
-	awaitSnapshot(t, lost.dir+"/backups", lost.dir+"/snapshot.key", mustRun(t, "password", p.name, "app"))
+	awaitSnapshot(t, lost.dir+"/backups", lost.dir+"/snapshot.key", mustRun(t, "role", "password", p.name, "app"))
 	loseAllHosts(t)
 
 	usePlayground(t, "new", "--no-backups")
-	wantOutput(t, mustRun(t, append(kit, "--wait")...), "logical slot idle is lost")
+	wantOutput(t, mustRun(t, kit...), "logical slot idle is lost")
 	p.awaitStatus("degraded", "idle is lost")
 	p.waitIdle(p.name, 1)
 	p.expect(p.name, "select count(*) from pg_replication_slots where slot_name = 'idle'", "0")
 	p.exec(dsn(t, p.name), "select pg_create_logical_replication_slot('idle', 'test_decoding')")
 	p.awaitStatus("degraded", "lost and created again")
-	mustRun(t, "slots", p.name, "--forget", "idle")
+	mustChange(t, "cluster", "slot", "forget", p.name, "idle")
 	p.awaitCopies(1, 0)
 }

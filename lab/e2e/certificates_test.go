@@ -150,7 +150,7 @@ func TestRemovedHostIsRejected(t *testing.T) {
 	rareCase(t, "access")
 
 	apply(t, manifest("leased", 3, "pgctl: {durability: {mode: lease}}"))
-	mustRun(t, "host", "drain", "dev-4", "--wait")
+	mustRun(t, "host", "drain", "dev-4", "--yes")
 	waitHealthy(t, "leased", 0)
 	epoch := getJSON[api.StatusResponse](t, "status", "leased").Epoch
 	w := startPatientWriter(t, dsn(t, "leased"))
@@ -165,7 +165,7 @@ func TestRemovedHostIsRejected(t *testing.T) {
 	waitRotated := func(hosts int) {
 		t.Helper()
 		eventually(t, "the keys are rotated", func() (bool, string) {
-			all := getJSON[[]api.HostDetail](t, "hosts")
+			all := getJSON[[]api.HostDetail](t, "host", "list")
 			stale := func(h api.HostDetail) bool { return h.Keyring < 3 || h.Keyring != all[0].Keyring }
 			return len(all) == hosts && !slices.ContainsFunc(all, stale),
 				fmt.Sprintf("%+v", all)
@@ -173,7 +173,7 @@ func TestRemovedHostIsRejected(t *testing.T) {
 	}
 	waitRotated(3)
 	base := filepath.Join(testbed.dir, "dev-4", "host")
-	out := mustFail(t, "", "list", "--address", "127.0.0.1:7432", "--cert", base+".pem", "--key", base+"-key.pem")
+	out := mustFail(t, "", "list", "--address", "127.0.0.1:7432", "--cert", base+".pem", "--key-file", base+"-key.pem")
 	wantOutput(t, out, "rejected the client certificate")
 	reissueCertificate(t, "dev-4", 365*24*time.Hour)
 	waitRotated(4)

@@ -61,7 +61,7 @@ func testChainOfBackups(t *testing.T, version string) {
 		waitHealthy(t, s.name, 1)
 		s.exec(s.superuser(s.name), "checkpoint")
 
-		out := mustRun(t, "backup", "create", s.name, "--wait")
+		out := mustRun(t, "backup", "create", s.name)
 		last = s.waitIdle(s.name, 2).Backups[1]
 		sources[last.Instance] = true
 		if last.FullReadReason != "" || last.Read >= last.Size {
@@ -77,13 +77,13 @@ func testChainOfBackups(t *testing.T, version string) {
 			'select count(*), sum(hashtextextended(t::text, 0)) from %s t', oid::regclass), false, true, ''),
 			'' order by relname)
 		from pg_class where relkind = 'r' and relnamespace = 'public'::regnamespace`
-	mustRun(t, "restore", s.name, "--backup", last.ID, "--as", "restored", "--wait")
+	mustRun(t, "clone", s.name, "restored", "--backup", last.ID)
 	if want, got := s.query(s.superuser(s.name), digest), s.query(s.superuser("restored"), digest); got != want {
 		t.Errorf("the restored tables have %s, want %s", got, want)
 	}
 	execAt(t, s.superuser("restored"), "create extension pg_visibility")
 	waitForResult(t, s.superuser("restored"), "select count(*) from pg_check_visible('bulk')", "0")
-	mustRun(t, "backup", "verify", s.name, "--wait")
+	mustRun(t, "backup", "verify", s.name)
 	purgeCluster(t, "restored")
 	purgeCluster(t, s.name)
 }
@@ -116,20 +116,20 @@ func TestMissedBlockIsNotInherited(t *testing.T) {
 	target := s.superuser(s.name)
 	s.fillTable(target, 1)
 	s.exec(target, "vacuum freeze bulk")
-	mustRun(t, "backup", "create", s.name, "--wait")
+	mustRun(t, "backup", "create", s.name)
 
 	s.exec(target, "delete from bulk where n = 500")
 	if err := emptyBlockList(s.archiveSegment(repository)); err != nil {
 		t.Fatal(err)
 	}
 
-	mustRun(t, "backup", "create", s.name, "--wait")
-	wantOutput(t, mustFail(t, "", "backup", "verify", s.name, "--wait"), "bulk in database app) is older than on")
+	mustRun(t, "backup", "create", s.name)
+	wantOutput(t, mustFail(t, "", "backup", "verify", s.name), "bulk in database app) is older than on")
 	eventually(t, "a backup reads everything", func() (bool, string) {
 		now := s.backups()
 		return now.Operations == nil && now.Backups[len(now.Backups)-1].FullReadReason != "", toJSON(now)
 	})
-	mustRun(t, "backup", "verify", s.name, "--wait")
+	mustRun(t, "backup", "verify", s.name)
 	purgeCluster(t, s.name)
 }
 
@@ -147,7 +147,7 @@ func TestBackupRightAfterGap(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	mustRun(t, "backup", "create", s.name, "--wait")
+	mustRun(t, "backup", "create", s.name)
 	waitForEvent(t, s.name, "read all", "because the WAL archive has a gap")
 	waitForResult(t, s.restore("copy", ""), countNumbers, "200 up to 200")
 }

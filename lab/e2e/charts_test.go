@@ -92,7 +92,7 @@ func TestCharts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	mustRun(t, "switchover", cluster, "--wait")
+	mustRun(t, "switchover", cluster, "--yes")
 	waitHealthy(t, cluster, 2)
 
 	b.Open(startCLI(t, "ui", cluster, "--no-browser")())

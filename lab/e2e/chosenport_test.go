@@ -17,7 +17,7 @@ func TestClustersShareAChosenPort(t *testing.T) {
 	rareCase(t, "clients")
 
 	const ports = "port: 5432, patroniPort: 8008"
-	mustRun(t, "settings", "set", "patroni.port.offset", "0")
+	mustRun(t, "system", "setting", "set", "patroni.port.offset", "0")
 	occupyPorts(t, "dev-1", "5432", "15432")
 	sockets := filepath.Join(pgtest.TempDir(t), "postgresql") // missing, as after a reboot
 	apply(t, manifest("shop", 2, "pgctl: {"+ports+"}")+"---\n"+
@@ -39,16 +39,17 @@ func TestClustersShareAChosenPort(t *testing.T) {
 	expectInstanceAt(t, "blog", "blog-0", sockets)
 
 	for want, out := range map[string]string{
-		"another program on port 5432": mustFail(t, "", "move", "blog-0", "--to", "dev-1", "--yes"),
-		"another cluster on port 5432": mustFail(t, "", "move", "blog-0", "--to", hostOf(t, "shop", "shop-0"), "--yes"),
-		"from 5432 to 5433":            mustFail(t, manifest("shop", 2, "pgctl: {port: 5433}"), "apply", "-f", "-", "--yes"),
+		"another program on port 5432": mustFail(t, "", "instance", "move", "blog-0", "--to-host", "dev-1", "--yes"),
+		"another cluster on port 5432": mustFail(t, "", "instance", "move", "blog-0",
+			"--to-host", hostOf(t, "shop", "shop-0"), "--yes"),
+		"from 5432 to 5433": mustFail(t, manifest("shop", 2, "pgctl: {port: 5433}"), "apply", "-f", "-", "--yes"),
 	} {
 		if !strings.Contains(out, want) {
 			t.Errorf("want an error with %q, got: %s", want, out)
 		}
 	}
 
-	mustRun(t, "restore", "blog", "--as", "copy")
+	mustRun(t, "clone", "blog", "copy", "--wait=false")
 	if port := readDetail(t, "copy").Cluster.Status.Port; port != 15433 {
 		t.Errorf("the clone has port %d, want the first free one", port)
 	}
@@ -68,7 +69,7 @@ func occupyPorts(t *testing.T, host string, ports ...string) {
 	mustRun(t, "dev", "start", host)
 	waitForHosts(t)
 	eventually(t, host+" reports the ports", func() (bool, string) {
-		hosts := mustRun(t, "hosts", "-o", "json")
+		hosts := mustRun(t, "host", "list", "-o", "json")
 		return strings.Contains(hosts, "foreignPorts"), hosts
 	})
 }
@@ -78,7 +79,7 @@ func expectInstanceAt(t *testing.T, cluster, instance, host string) {
 	t.Helper()
 	psql := exec.CommandContext(t.Context(), "psql", "-XAtc", "show cluster_name",
 		fmt.Sprintf("host=%s port=5432 user=app dbname=app connect_timeout=10", host))
-	psql.Env = append(os.Environ(), "PGPASSWORD="+strings.TrimSpace(mustRun(t, "password", cluster, "app")))
+	psql.Env = append(os.Environ(), "PGPASSWORD="+strings.TrimSpace(mustRun(t, "role", "password", cluster, "app")))
 	if out, err := psql.CombinedOutput(); strings.TrimSpace(string(out)) != instance {
 		t.Errorf("%s answers %s, want %s: %v", host, out, instance, err)
 	}

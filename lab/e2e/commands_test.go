@@ -14,7 +14,7 @@ import (
 // lastOperation returns the newest operation of a kind in a cluster.
 func lastOperation(t *testing.T, cluster string, kind model.OperationKind) model.Operation {
 	t.Helper()
-	for _, op := range slices.Backward(getJSON[[]model.Operation](t, "operations", cluster)) {
+	for _, op := range slices.Backward(getJSON[[]model.Operation](t, "operation", "list", cluster)) {
 		if op.Kind == kind {
 			return op
 		}
@@ -46,7 +46,7 @@ func TestCommandsReportTheirOwnWork(t *testing.T) {
 	}
 	for range 2 {
 		old := dsn(t, name)
-		mustRun(t, "password", name, "app", "--rotate")
+		mustRun(t, "role", "rotate", name, "app", "--yes")
 		mustQuery(dsn(t, name), "the rotation")
 		if _, err := queryText(t, old, "1"); err == nil {
 			t.Error("the old password still works")
@@ -55,8 +55,8 @@ func TestCommandsReportTheirOwnWork(t *testing.T) {
 
 	// The restart interrupts a backup, unless that is very fast.
 	execOnPrimary(t, name, "create table load as select n, md5(n::text) from generate_series(1, 300000) n")
-	mustRun(t, "backup", "create", name)
-	mustRun(t, "restart", name, "--wait")
+	mustRun(t, "backup", "create", name, "--wait=false")
+	mustRun(t, "restart", name, "--yes")
 	mustQuery(dsn(t, name), "the restart")
 
 	// From here on, backups and archiving fail.
@@ -66,31 +66,29 @@ func TestCommandsReportTheirOwnWork(t *testing.T) {
 	if err := os.WriteFile(repository, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	mustRun(t, "pause", name)
-	mustRun(t, "restart", name)
-	waitForOperation(t, name, model.OpRestart, model.OpPending, "waits for pgctl resume")
-	mustRun(t, "operations", "cancel", fmt.Sprint(lastOperation(t, name, model.OpRestart).ID))
+	mustRun(t, "cluster", "pause", name)
+	mustRun(t, "restart", name, "--yes", "--wait=false")
+	waitForOperation(t, name, model.OpRestart, model.OpPending, "waits for pgctl cluster resume")
+	mustChange(t, "operation", "cancel", fmt.Sprint(lastOperation(t, name, model.OpRestart).ID))
 	apply(t, strings.Replace(text, "users: {app: []}", "users: {app: [], clerk: []}", 1))
-	mustRun(t, "resume", name)
-	_, _ = runCLI("", "backup", "create", name, "--wait", "--timeout", "2s")
+	mustRun(t, "cluster", "resume", name)
+	_, _ = runCLI("", "backup", "create", name, "--timeout", "2s")
 	eventually(t, "the cluster is degraded", func() (bool, string) {
 		status := readStatus(t, name)
 		return status.Health == api.LevelDegraded, status.Summary
 	})
-	mustRun(t, "restart", name, "--wait")
+	mustRun(t, "restart", name, "--yes")
 	if n := restartsOf(t, name); n != 2 {
 		t.Errorf("%d restarts, although one of three was canceled", n)
 	}
-	if out := mustFail(t, "", "password", name, "clerk", "--rotate", "--timeout", "1ns"); !strings.Contains(out, "1ns") {
-		t.Errorf("a rotation that is not in effect yet: %s", out)
-	}
+	wantOutput(t, mustFail(t, "", "role", "rotate", name, "clerk", "--timeout", "1ns", "--yes"), "1ns")
 
-	mustRun(t, "delete", name, "--confirm", name, "--wait")
+	mustRun(t, "delete", name, "--confirm", name)
 	if countFiles(t, testbed.dir+"/*/data/instances/"+name+"-*/????????/pgdata/postmaster.pid") > 0 {
-		t.Error("PostgreSQL still runs after delete --wait")
+		t.Error("PostgreSQL still runs after delete")
 	}
-	mustRun(t, "delete", name, "--confirm", name, "--keep", "0", "--wait")
+	mustRun(t, "delete", name, "--confirm", name, "--keep", "0")
 	if out := mustFail(t, "", "show", name); !strings.Contains(out, "no cluster") {
-		t.Errorf("after delete --keep 0 --wait: %s", out)
+		t.Errorf("after delete --keep 0: %s", out)
 	}
 }

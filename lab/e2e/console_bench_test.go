@@ -11,8 +11,8 @@ import (
 	"github.com/pgctl/pgctl/lab/browser"
 )
 
-// BenchmarkConsole compares the time from a click on Create to a client's first commit with that of pgctl apply
-// --wait, for the same three instances. The console's side includes reading the connection string and the password.
+// BenchmarkConsole compares the time from a click on Create to a client's first commit with that of pgctl apply,
+// for the same three instances. The console's side includes reading the connection string and the password.
 func BenchmarkConsole(b *testing.B) {
 	c := console{browser.Start(b), b}
 	c.Open(startCLI(b, "ui", "--no-browser")())
@@ -59,7 +59,7 @@ func BenchmarkConsole(b *testing.B) {
 // BenchmarkPagesOfStoppedFleet opens the console of real daemons with 3 running clusters, and then with 297 stopped
 // ones besides. One machine cannot run them all; BenchmarkPagesOfSimulatedFleet gives each of them instances.
 func BenchmarkPagesOfStoppedFleet(b *testing.B) {
-	mustRun(b, "settings", "set", "team_limits", `{"acme": {"clusters": 300, "ports": 300}}`)
+	mustRun(b, "system", "setting", "set", "team_limits", `{"acme": {"clusters": 300, "ports": 300}}`)
 	apply(b, strings.Join([]string{manifest("shop", 3), manifest("billing", 3), manifest("search", 3)}, "---\n"))
 	waitHealthy(b, "shop", 2)
 
@@ -70,7 +70,7 @@ func BenchmarkPagesOfStoppedFleet(b *testing.B) {
 			stopped = append(stopped, manifest(fmt.Sprint("app", n), 0))
 		}
 		for part := range slices.Chunk(stopped, 50) {
-			if out, err := runCLI(strings.Join(part, "---\n"), "apply", "-f", "-", "--yes"); err != nil {
+			if out, err := runCLI(strings.Join(part, "---\n"), "apply", "-f", "-", "--yes", "--wait=false"); err != nil {
 				b.Fatalf("apply: %v\n%s", err, out)
 			}
 		}

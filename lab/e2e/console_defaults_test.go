@@ -1,12 +1,12 @@
 package e2e
 
 import (
-	"encoding/json"
 	"fmt"
 	"slices"
 	"testing"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/output"
 	"github.com/pgctl/pgctl/lab/browser"
 )
 
@@ -18,7 +18,7 @@ func TestUntouchedFormGetsDefaults(t *testing.T) {
 		"backup_repository": archiveDir(t), "defaults.verify_schedule": "0 5 * * 0", "defaults.virtual_ip": "true",
 		"defaults.source_ranges": "10.8.0.0/16", "defaults.tuning_profile": "mixed", "defaults.memory": "256Mi",
 	} {
-		mustRun(t, "settings", "set", key, value)
+		mustRun(t, "system", "setting", "set", key, value)
 	}
 	c := console{browser.Start(t), t}
 	c.Open(startCLI(t, "ui", "--no-browser")())
@@ -33,7 +33,7 @@ func TestUntouchedFormGetsDefaults(t *testing.T) {
 	eventually(t, "the doctor is content with the cluster", func() (bool, string) {
 		var checkup api.Checkup
 		out, _ := runCLI("", "doctor", "-o", "json") // the playground lacks other things
-		_ = json.Unmarshal([]byte(out), &checkup)
+		_ = output.Unmarshal([]byte(out), &checkup)
 		passed := slices.DeleteFunc(checkup.Checks, func(c api.Check) bool { return !c.Passed })
 		for _, name := range []string{"cluster-health", "cluster-access", "cluster-tuning", "cluster-backups"} {
 			if !slices.ContainsFunc(passed, func(c api.Check) bool { return c.Name == name }) {

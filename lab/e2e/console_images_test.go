@@ -22,9 +22,9 @@ func TestDocumentationImages(t *testing.T) {
 	}
 	mustStartPlayground(t)
 
-	mustRun(t, "settings", "set", "backup_repository", archiveDir(t))
-	mustRun(t, "settings", "set", "db_hosted_zone", "db.example.org")
-	mustRun(t, "settings", "set", "defaults.source_ranges", "10.1.0.0/16")
+	mustRun(t, "system", "setting", "set", "backup_repository", archiveDir(t))
+	mustRun(t, "system", "setting", "set", "db_hosted_zone", "db.example.org")
+	mustRun(t, "system", "setting", "set", "defaults.source_ranges", "10.1.0.0/16")
 	apply(t, manifest("shop", 3, "allowedSourceRanges: [127.0.0.0/8]"))
 	target := dsn(t, "shop")
 	pgbench := func(args ...string) *exec.Cmd { return exec.Command("pgbench", append(args, target)...) }
@@ -35,7 +35,7 @@ func TestDocumentationImages(t *testing.T) {
 	// A steady load, and waves on top of it.
 	startCommand(t, pgbench("--no-vacuum", "--client=8", "--rate=60", "--time=86400"))
 	waitRestorable(t, "shop")
-	mustRun(t, "backup", "verify", "shop", "--wait")
+	mustRun(t, "backup", "verify", "shop")
 	minutes := positiveFromEnv(t, "MINUTES", 15)
 	began := time.Now().Truncate(time.Minute)
 	for time.Since(began) < time.Duration(minutes)*time.Minute+5*time.Second {

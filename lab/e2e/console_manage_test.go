@@ -113,7 +113,7 @@ func TestConsoleManagesClusters(t *testing.T) {
 		"console.sizes":         `[{"name":"Tiny","cpu":"50m","memory":"256Mi","volume":"1Gi"}]`,
 		"console.source_ranges": `[{"name":"Office","ranges":["10.1.0.0/16"]},{"name":"Local","ranges":["127.0.0.0/8"]}]`,
 	} {
-		mustRun(t, "settings", "set", key, value)
+		mustRun(t, "system", "setting", "set", key, value)
 	}
 
 	c.Open(startCLI(t, "ui", "--no-browser")())
@@ -433,8 +433,8 @@ func restoreInConsole(t *testing.T, c console, name, clone, target string) {
 func checkGitSource(t *testing.T, c console, name string) {
 	repository := gittest.New(t)
 	repository.Push(map[string]string{"db/main.yaml": manifest(name, 0)})
-	mustRun(t, "sync", "add", name, repository.Bare, "--team=acme")
-	defer mustRun(t, "sync", "remove", name)
+	mustRun(t, "manifest", "git", "add", name, repository.Bare, "--team=acme")
+	defer mustRun(t, "manifest", "git", "remove", name)
 	c.visit("/clusters/" + name + "/edit")
 	c.Await(`find(".notice", "db/main.yaml") && find("button", "Copy YAML for git") && !find("button", "Apply")`)
 }
@@ -464,7 +464,7 @@ func checkViewerCannotChange(t *testing.T, c console, name string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer mustRun(t, "token", "revoke", "onlooker")
+	defer mustRun(t, "access", "token", "revoke", "onlooker", "--yes")
 	c.Open("https://127.0.0.2:7432/ui/#/clusters/" + name + "/manifest")
 	c.Fill("[name=token]", string(token))
 	c.Press("Enter")

@@ -28,7 +28,7 @@ func TestConsolePages(t *testing.T) {
 	rareCase(t, "console")
 
 	c := console{browser.Start(t), t}
-	mustRun(t, "settings", "set", "backup_repository", archiveDir(t))
+	mustRun(t, "system", "setting", "set", "backup_repository", archiveDir(t))
 	apply(t, manifest("shop", 3))
 	w := startWriter(t, "shop")
 	defer w.Stop()
@@ -65,7 +65,7 @@ func TestConsolePages(t *testing.T) {
 
 	mustRun(t, "dev", "start", standbyHost)
 	waitHealthy(t, "shop", 2)
-	mustRun(t, "pause", "shop")
+	mustRun(t, "cluster", "pause", "shop")
 	killHost(t, primaryHost)
 	waitForHealth(t, "shop", api.LevelDown)
 	c.checkPages(situation{name: "down", health: "Down", says: map[string]string{
@@ -77,7 +77,7 @@ func TestConsolePages(t *testing.T) {
 		"/clusters/:name/pgview":   "(?i)host " + primaryHost,
 	}})
 
-	mustRun(t, "resume", "shop")
+	mustRun(t, "cluster", "resume", "shop")
 	waitForWrites(t, w)
 	mustRun(t, "dev", "start", primaryHost)
 	waitHealthy(t, "shop", 2)
@@ -88,7 +88,7 @@ func TestConsolePages(t *testing.T) {
 		"/clusters/:name/load":    "Active sessions",
 	}})
 
-	for _, server := range getJSON[api.Servers](t, "servers").Servers[1:] {
+	for _, server := range getJSON[api.Servers](t, "system", "raft", "list").Servers[1:] {
 		killHost(t, server.Name)
 	}
 	c.checkPages(situation{name: "minority", says: map[string]string{
@@ -98,7 +98,7 @@ func TestConsolePages(t *testing.T) {
 	}})
 
 	c.Open(c.text(`find("a", "Runbook: quorum-lost").href`))
-	c.Await(`find("main", "pgctl raft recover")`)
+	c.Await(`find("main", "pgctl system raft recover")`)
 	c.ScreenshotPage("minority-runbook", "light")
 }
 

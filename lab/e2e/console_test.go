@@ -78,13 +78,13 @@ func TestConsoleShowsVerdictsAndHolds(t *testing.T) {
 	awaitVerdict(proven, "Unproven")
 	b.Await(`/next base backup [-\d :]+ UTC.*next scrub [-\d :]+ UTC/.test($("main").textContent)`)
 	wantOutput(t, mustRun(t, "status", s.name), "next: ", "backup 2", "scrub 2")
-	mustRun(t, "backup", "verify", s.name, "--wait")
+	mustRun(t, "backup", "verify", s.name)
 	awaitVerdict(proven, "Proven")
 
 	s.disorderIndex()
 	bad := s.backUp().ID
 	b.Await(`find(".notice", %q)?.innerText.includes("passed a drill")`, "Backup "+proven+" is held")
-	mustFail(t, "", "backup", "verify", s.name, bad, "--wait")
+	mustFail(t, "", "backup", "verify", s.name, bad)
 	awaitVerdict(bad, "Bad")
 	b.Await(`find(".notice", %q)?.innerText.includes("pg_amcheck")`, "Backup "+bad+" is unusable")
 	b.Screenshot("verdicts")
@@ -116,7 +116,7 @@ func checkTokenLogin(t *testing.T, b *browser.Browser, cluster string) {
 	b.Press("h")
 	b.Await(`find("td", "dev-3") && find(".badge", "leader") && find("td", "Host dev-3")`)
 	b.Screenshot("hosts")
-	mustRun(t, "token", "revoke", "console")
+	mustRun(t, "access", "token", "revoke", "console", "--yes")
 	b.Await(`find("h1", "Sign in")`)
 }
 

@@ -34,14 +34,14 @@ func BenchmarkCopies(b *testing.B) {
 
 // measureS3Latency prints the times of a full backup and its restore with S3, with and without a delay in each request.
 func (t backupTool) measureS3Latency(b *testing.B) {
-	defer apply(b, mustRun(b, "export"))
+	defer apply(b, mustRun(b, "manifest", "export"))
 	s3 := startFaultyS3(b)
 	mustRun(b, "secret", "set", "s3", "--team", "acme",
 		"AWS_ACCESS_KEY_ID="+s3test.AccessID, "AWS_SECRET_ACCESS_KEY="+s3test.AccessKey)
-	apply(b, strings.Replace(mustRun(b, "export"), "    backup:\n", fmt.Sprintf(
+	apply(b, strings.Replace(mustRun(b, "manifest", "export"), "    backup:\n", fmt.Sprintf(
 		"    backup:\n      second: {repository: 's3://%s/pg', endpoint: '%s', region: us-east-1, credentialsSecret: s3}\n",
 		s3test.Bucket, s3.url), 1))
-	mustRun(b, "backup", "create", "bench", "--second", "--wait")        // joins the first one
+	mustRun(b, "backup", "create", "bench", "--second")                  // joins the first one
 	for _, delay := range []time.Duration{0, 30 * time.Millisecond, 0} { // the service has no room for more
 		s3.inject("", "", func(w http.ResponseWriter, r *http.Request) {
 			time.Sleep(delay)
@@ -49,7 +49,7 @@ func (t backupTool) measureS3Latency(b *testing.B) {
 		})
 		syscall.Sync()
 		began := time.Now()
-		mustRun(b, "backup", "create", "bench", "--second", "--full", "--wait")
+		mustRun(b, "backup", "create", "bench", "--second", "--full")
 		took := time.Since(began)
 		all := getJSON[api.Backups](b, "backup", "list", "bench").SecondRepository.Backups
 		fmt.Printf("S3 with %s per request: backup %.2f s, restore %.2f s\n", delay, took.Seconds(),
@@ -65,10 +65,10 @@ func BenchmarkManyFiles(b *testing.B) {
 	stop := watchJobMemory()
 	t.backup(true)
 	t.backup(false)
-	mustRun(b, "backup", "verify", "bench", "--wait")
+	mustRun(b, "backup", "verify", "bench")
 	began := time.Now()
-	two := strings.Replace(mustRun(b, "export"), "numberOfInstances: 1", "numberOfInstances: 2", 1)
-	if out, err := runCLI(two, "apply", "-f", "-", "--wait", "--timeout", "10m"); err != nil {
+	two := strings.Replace(mustRun(b, "manifest", "export"), "numberOfInstances: 1", "numberOfInstances: 2", 1)
+	if out, err := runCLI(two, "apply", "-f", "-", "--timeout", "10m"); err != nil {
 		b.Fatal(err, out)
 	}
 	b.ReportMetric(time.Since(began).Seconds(), "standby-s")
@@ -97,7 +97,8 @@ func (t backupTool) measureReinit(b *testing.B) {
 	}
 	for n := 1; n <= 2; n++ {
 		measure("new standby", func() {
-			apply(b, strings.Replace(mustRun(b, "export"), fmt.Sprint("Instances: ", n), fmt.Sprint("Instances: ", n+1), 1))
+			exported := mustRun(b, "manifest", "export")
+			apply(b, strings.Replace(exported, fmt.Sprint("Instances: ", n), fmt.Sprint("Instances: ", n+1), 1))
 			waitHealthy(b, "bench", n)
 		})
 	}
@@ -109,7 +110,7 @@ func (t backupTool) measureReinit(b *testing.B) {
 		standby.sql(b, "select pg_wal_replay_pause()")
 		t.changePages(b)
 		measure("reinit on "+benchRun(b, exec.Command("stat", "-fc", "%T", pgdata)),
-			func() { mustRun(b, "reinit", "bench", name, "--wait") })
+			func() { mustRun(b, "instance", "reinit", name, "--yes") })
 	}
 	if testing.Verbose() {
 		fmt.Print(mustRun(b, "events", "bench"))

@@ -29,8 +29,8 @@ func withParameters(manifest, parameters string) string {
 // keywordsOf returns a libpq connection string of the cluster's superuser for the database app.
 func keywordsOf(t *testing.T, cluster string) string {
 	t.Helper()
-	return strings.TrimSpace(mustRun(t, "dsn", cluster, "--bulk", "--keywords", "--user", "postgres")) +
-		" password=" + strings.TrimSpace(mustRun(t, "password", cluster, "postgres"))
+	return strings.TrimSpace(mustRun(t, "dsn", cluster, "--bulk", "--format", "keywords", "--user", "postgres")) +
+		" password=" + strings.TrimSpace(mustRun(t, "role", "password", cluster, "postgres"))
 }
 
 func (s *backupStory) expect(cluster, sql, want string) {
@@ -78,7 +78,7 @@ func TestRestoredCopyRunsNoJobs(t *testing.T) {
 		"select cron.schedule('other', '0 0 30 2 *', 'select')", "update cron.job set nodename = 'x' where jobname = 'other'")
 	waitForResult(t, s.superuser(s.name), "select count(*) from cron.job", "2")
 	wantOutput(t, mustRun(t, "restore", s.name, "--dry-run"), "resume the background workers of pg_cron")
-	wantOutput(t, mustRun(t, "restore", s.name, "--as", name, "--wait"),
+	wantOutput(t, mustRun(t, "clone", s.name, name),
 		"workers of pg_cron are stopped", "set spec.pgctl.extensionWorkers to running")
 	s.checkDemandingData(name)
 	s.expect(name, launchers, "0")
@@ -89,7 +89,7 @@ func TestRestoredCopyRunsNoJobs(t *testing.T) {
 	plain := withParameters(s.manifest(name, 2), parameters)
 	apply(t, plain)
 	waitHealthy(t, name, 1)
-	mustRun(t, "switchover", name, "--wait")
+	mustRun(t, "switchover", name, "--yes")
 	waitHealthy(t, name, 1)
 	s.expect(name, launchers, "0")
 	s.expect(name, beats, before)
@@ -104,7 +104,7 @@ func TestRestoredCopyRunsNoJobs(t *testing.T) {
 
 	apply(t, strings.Replace(plain, "pgctl: {", "pgctl: {extensionWorkers: stopped, ", 1))
 	waitForSetting(t, name, "max_worker_processes", "0")
-	mustRun(t, "backup", "verify", s.name, "--wait")
+	mustRun(t, "backup", "verify", s.name)
 }
 
 // PostgreSQL 18 has a limit of its own for replication origins.
@@ -115,10 +115,10 @@ func TestRestoreOfManySubscriptionsOnNewestVersion(t *testing.T) {
 	apply(t, withParameters(s.manifest(s.name, 1), "track_commit_timestamp: 'on'"))
 	s.waitIdle(s.name, 1)
 	s.addDemandingData()
-	mustRun(t, "restore", s.name, "--as", "copy", "--wait")
+	mustRun(t, "clone", s.name, "copy")
 	s.checkDemandingData("copy")
-	mustRun(t, "backup", "create", s.name, "--wait")
-	mustRun(t, "backup", "verify", s.name, "--wait")
+	mustRun(t, "backup", "create", s.name)
+	mustRun(t, "backup", "verify", s.name)
 }
 
 // pgctl does not know how pglogical keeps its subscriptions, yet a copy of a subscriber leaves their slots alone.
@@ -142,7 +142,7 @@ func TestRestoredCopyLeavesSlotOfPglogical(t *testing.T) {
 		"select pglogical.create_subscription('feed', $$"+keywordsOf(t, "provider")+"$$, synchronize_data => false)")
 	waitForResult(t, subscriber, "select status from pglogical.show_subscription_status()", "replicating")
 	s.waitIdle(s.name, 1)
-	wantOutput(t, mustRun(t, "restore", s.name, "--as", "trial", "--wait"), "workers of pglogical are stopped")
+	wantOutput(t, mustRun(t, "clone", s.name, "trial"), "workers of pglogical are stopped")
 
 	execAt(t, subscriber, "select pglogical.alter_subscription_disable('feed', true)")
 	execAt(t, provider, "insert into item select generate_series(1, 10)")
@@ -206,8 +206,8 @@ func TestMajorUpgradeOfSubscriber(t *testing.T) {
 
 	raiseVersion(t, text, 18)
 	awaitUpgrade(t, s.name, model.UpgradeHeld)
-	wantOutput(t, mustRun(t, "major-upgrade", "show", s.name), "subscription feed", "empty its tables")
-	mustRun(t, "major-upgrade", "retry", s.name, "--accept-losses", "--wait", "--timeout=200s")
+	wantOutput(t, mustRun(t, "upgrade", "show", s.name), "subscription feed", "empty its tables")
+	mustRun(t, "upgrade", "retry", s.name, "--accept-losses", "--timeout=200s")
 	s.expect(s.name, majorVersion, "18")
 	execAt(t, s.superuser(s.name), "create extension amcheck")
 	s.expect(s.name, "select min(msg) from verify_heapam('item')", "")
@@ -228,8 +228,8 @@ func TestStandbyOfBackupsKeepsPasswords(t *testing.T) {
 	}
 	wantOutput(t, mustFail(t, "", "psql", name, "-U", "later", "--", "-c", "select"), "is a standby cluster")
 
-	mustRun(t, "password", s.name, "app", "--rotate")
-	password := strings.TrimSpace(mustRun(t, "password", s.name, "app"))
+	mustRun(t, "role", "rotate", s.name, "app", "--yes")
+	password := strings.TrimSpace(mustRun(t, "role", "password", s.name, "app"))
 	promoted := strings.Replace(text, "  "+section+"\n", "", 1)
 	wantOutput(t, mustFail(t, promoted, "apply", "-f", "-"), "(promote)", "those in the source: later\n")
 	apply(t, promoted)

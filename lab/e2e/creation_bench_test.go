@@ -15,7 +15,7 @@ import (
 // baselineEnv is the absolute path of the pgctl to compare with.
 const baselineEnv = "PGCTL_E2E_BASELINE"
 
-// BenchmarkCreation compares the time of pgctl apply --wait for three instances with that of an earlier pgctl. The two
+// BenchmarkCreation compares the time of pgctl apply for three instances with that of an earlier pgctl. The two
 // take turns, and each creation has a new playground to itself. It reports the medians of ROUNDS, by default 7.
 func BenchmarkCreation(b *testing.B) {
 	binaries := withBaseline(b, "create")

@@ -50,13 +50,14 @@ func (p *pauseBench) measure(name, schema string) float64 {
 		execAt(p.B, dsn(p.B, name), schema, "vacuum analyze event")
 	}
 	startWriterAt(p.B, dsn(p.B, name)).Stop() // creates its table
-	upgrade := testbed.command("apply", "-f", "-", "--yes", "--wait", "--timeout=5m")
-	upgrade.Stdin = strings.NewReader(atVersion(text, 18))
-	benchRun(p.B, upgrade)
+	prepareCutover(p.B, text)
 
 	turns := 0
 	return medianSeconds(p.B, name, func() time.Duration {
-		command := []string{"cutover", name, "--back=" + strconv.FormatBool(turns%2 == 1)}
+		command := []string{"upgrade", "cutover", name, "--yes"}
+		if turns%2 == 1 {
+			command = []string{"upgrade", "rollback", name, "--confirm", name}
+		}
 		turns++
 		if schema != "" {
 			execAt(p.B, dsn(p.B, name), fmt.Sprint("delete from event where id = ", turns))
@@ -101,4 +102,14 @@ func (p *pauseBench) awaitPlan(command []string, mustCopy bool) (seconds float64
 		seconds, _ = strconv.ParseFloat(match[1], 64) // it is a number
 	}
 	return seconds
+}
+
+// prepareCutover begins an online upgrade to PostgreSQL 18, and waits until only its cutover is left.
+func prepareCutover(b *testing.B, manifest string) {
+	b.Helper()
+	c := testbed.command("apply", "-f", "-", "--yes", "--timeout=15m")
+	c.Stdin = strings.NewReader(atVersion(manifest, 18))
+	if out, err := c.CombinedOutput(); !awaitsCutover(string(out), err) {
+		b.Fatalf("apply: %v\n%s", err, out)
+	}
 }

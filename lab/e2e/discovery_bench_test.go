@@ -146,7 +146,7 @@ func (s *sightings) measure(b *testing.B, fault string) map[string]time.Duration
 		}
 	}
 	if fault == "switchover" {
-		mustRun(b, "switchover", "seen")
+		mustRun(b, "switchover", "seen", "--yes", "--wait=false")
 	} else {
 		mustRun(b, "dev", "kill", oldHost)
 		defer mustRun(b, "dev", "start", oldHost)

@@ -139,14 +139,14 @@ func TestDiscovery(t *testing.T) {
 	waitHealthy(t, "find", 2)
 	detail := getJSON[api.ClusterDetail](t, "show", "find")
 	c := findable{
-		T: t, port: detail.Cluster.Status.Port, password: strings.TrimSpace(mustRun(t, "password", "find", "app")),
+		T: t, port: detail.Cluster.Status.Port, password: strings.TrimSpace(mustRun(t, "role", "password", "find", "app")),
 		caFile: filepath.Join(t.TempDir(), "root.crt"),
 	}
 	for _, i := range detail.Instances {
 		c.addresses = append(c.addresses, addressOf(i.Host))
 	}
 	slices.Sort(c.addresses)
-	if err := os.WriteFile(c.caFile, []byte(mustRun(t, "ca")), 0o600); err != nil {
+	if err := os.WriteFile(c.caFile, []byte(mustRun(t, "access", "certificate", "ca")), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	proxyPort := c.startHAProxy()
@@ -156,7 +156,7 @@ func TestDiscovery(t *testing.T) {
 		t.Errorf("with the name of another cluster: %s", out)
 	}
 
-	mustRun(t, "switchover", "find")
+	mustRun(t, "switchover", "find", "--yes", "--wait=false")
 	waitHealthy(t, "find", 2)
 	c.awaitPrimary(proxyPort)
 	instance, host := primaryOf(t, "find")
@@ -174,10 +174,10 @@ func TestDiscovery(t *testing.T) {
 func (c findable) refuseBadInput() {
 	for want, out := range map[string]string{
 		"belongs to cluster find": mustFail(c.T, manifest("find-repl", 1), "apply", "-f", "-", "--yes"),
-		"must contain {cluster}":  mustFail(c.T, "", "settings", "set", "master_dns_name_format", "db.{hostedzone}"),
-		"must differ": mustFail(c.T, "", "settings", "set", "replica_dns_name_format",
+		"must contain {cluster}":  mustFail(c.T, "", "system", "setting", "set", "master_dns_name_format", "db.{hostedzone}"),
+		"must differ": mustFail(c.T, "", "system", "setting", "set", "replica_dns_name_format",
 			"{cluster}.{team}.{hostedzone}"),
-		"is not a number": mustFail(c.T, "", "settings", "set", "patroni.port.offset", "high"),
+		"is not a number": mustFail(c.T, "", "system", "setting", "set", "patroni.port.offset", "high"),
 	} {
 		if !strings.Contains(out, want) {
 			c.Errorf("want an error with %q, got: %s", want, out)
@@ -188,12 +188,12 @@ func (c findable) refuseBadInput() {
 // changeZoneAndPort checks that running instances follow the settings, and restores them.
 func (c findable) changeZoneAndPort(host string) {
 	restore := func() {
-		_, _ = runCLI("", "settings", "set", "db_hosted_zone", `""`)
-		_, _ = runCLI("", "settings", "set", "patroni.port.offset", "2576")
+		_, _ = runCLI("", "system", "setting", "set", "db_hosted_zone", `""`)
+		_, _ = runCLI("", "system", "setting", "set", "patroni.port.offset", "2576")
 	}
 	defer restore()
 	const name = "find.acme.example.org"
-	mustRun(c.T, "settings", "set", "db_hosted_zone", "example.org")
+	mustRun(c.T, "system", "setting", "set", "db_hosted_zone", "example.org")
 	awaitName(c.T, name, addressOf(host), host)
 	eventually(c.T, "the connection string and the certificate have the new name", func() (bool, string) {
 		got, _ := c.serverAddress(name, addressOf(host), c.port)
@@ -205,7 +205,7 @@ func (c findable) changeZoneAndPort(host string) {
 		c.Fatal(err)
 	}
 	defer taken.Close()
-	mustRun(c.T, "settings", "set", "patroni.port.offset", "3000")
+	mustRun(c.T, "system", "setting", "set", "patroni.port.offset", "3000")
 	eventually(c.T, "the port in use is reported", func() (bool, string) {
 		events := mustRun(c.T, "events", "find")
 		return strings.Contains(events, "cannot serve the Patroni API"), events
@@ -221,7 +221,7 @@ func (c findable) changeZoneAndPort(host string) {
 func (c findable) loseQuorum(primaryHost string) {
 	awaitName(c.T, findableName, addressOf(primaryHost), playgroundHosts...)
 	var servers []string
-	for _, s := range getJSON[api.Servers](c.T, "servers").Servers {
+	for _, s := range getJSON[api.Servers](c.T, "system", "raft", "list").Servers {
 		servers = append(servers, s.Name)
 	}
 	stopped := slices.DeleteFunc(servers, func(h string) bool { return h == primaryHost })[:2]

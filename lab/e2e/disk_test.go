@@ -25,7 +25,7 @@ func TestRaftDiskFull(t *testing.T) {
 	dir, _ := mountTmpfs(t, host, "data/raft", 128)
 	mustRun(t, "dev", "start", host)
 	waitForHosts(t)
-	mustRun(t, "settings", "set", "custom.disk", "roomy")
+	mustRun(t, "system", "setting", "set", "custom.disk", "roomy")
 	filler := filepath.Join(dir, "filler")
 	fillDisk(t, filler)
 
@@ -53,7 +53,7 @@ func TestDiskFullDuringCreation(t *testing.T) {
 	mustRun(t, "dev", "start", "dev-4")
 	waitForHosts(t)
 	spec := manifest("roomy", 2, "pgctl: {placement: {dataCenters: [a]}}") // dev-1 and dev-4
-	if out, err := runCLI(spec, "apply", "-f", "-", "--yes"); err != nil {
+	if out, err := runCLI(spec, "apply", "-f", "-", "--yes", "--wait=false"); err != nil {
 		t.Fatalf("apply: %v\n%s", err, out)
 	}
 	waitForEvent(t, "roomy", "was chosen to initialize the cluster")
@@ -73,7 +73,7 @@ func TestDiskFullDuringCreation(t *testing.T) {
 			t.Errorf("got %d step.failed events, want at most 1", n)
 		}
 	}
-	mustRun(t, "delete", "roomy", "--confirm", "roomy")
+	mustRun(t, "delete", "roomy", "--confirm", "roomy", "--wait=false")
 	waitStopped(t, "roomy")
 }
 
@@ -120,7 +120,7 @@ func TestPrimaryDiskFull(t *testing.T) {
 	waitHealthy(t, "cramped", 0)
 	checkNoDataLoss(t, w)
 	awaitIncident(t, "cramped", "refused writes", "waited about")
-	mustRun(t, "delete", "cramped", "--confirm", "cramped")
+	mustRun(t, "delete", "cramped", "--confirm", "cramped", "--wait=false")
 	waitStopped(t, "cramped")
 }
 
@@ -230,7 +230,7 @@ func TestInaccessibleDirectories(t *testing.T) {
 		t.Fatal(err)
 	}
 	spec := manifest("locked", 2, "pgctl: {placement: {dataCenters: [a]}}") // dev-1 and dev-4
-	if out, err := runCLI(spec, "apply", "-f", "-", "--yes"); err != nil {
+	if out, err := runCLI(spec, "apply", "-f", "-", "--yes", "--wait=false"); err != nil {
 		t.Fatalf("apply: %v\n%s", err, out)
 	}
 	waitForEvent(t, "locked", "will keep retrying", "must be accessible to user postgres")

@@ -25,7 +25,7 @@ func TestDeadRaftDiskSparesInstances(t *testing.T) {
 	apply(t, manifest("apart", 2, "pgctl: {placement: {dataCenters: [b, c]}}")) // dev-2 and dev-3
 	waitHealthy(t, "apart", 1)
 	if _, primaryHost := primaryOf(t, "apart"); primaryHost == host {
-		mustRun(t, "switchover", "apart", "--wait")
+		mustRun(t, "switchover", "apart", "--yes")
 		waitHealthy(t, "apart", 1)
 	}
 	const startTime = "select pg_postmaster_start_time()::text"
@@ -85,7 +85,7 @@ func startAndCatchUp(t *testing.T, host string) {
 	t.Helper()
 	mustRun(t, "dev", "start", host)
 	setEventually(t, "back-again")
-	get := []string{"settings", "get", "custom.disk", "--address", addressOf(host) + ":7432"}
+	get := []string{"system", "setting", "get", "custom.disk", "--address", addressOf(host) + ":7432"}
 	waitForOutput(t, get, "back-again")
 	waitForHosts(t)
 }
@@ -94,7 +94,7 @@ func startAndCatchUp(t *testing.T, host string) {
 func setEventually(t *testing.T, value string) {
 	t.Helper()
 	eventually(t, "a setting is "+value, func() (bool, string) {
-		out, err := runCLI("", "settings", "set", "custom.disk", value)
+		out, err := runCLI("", "system", "setting", "set", "custom.disk", value)
 		return err == nil, out
 	})
 }

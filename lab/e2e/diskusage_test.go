@@ -41,7 +41,7 @@ func TestDiskUsage(t *testing.T) {
 		return len(disks) == 1 && slices.ContainsFunc(disks[0].Usage.Uses, isForeign), toJSON(disks)
 	})
 	stranger := createToken(t, "disk-stranger", "--team", "strangers")
-	out := mustRun(t, "hosts", "-o", "json", "--token", stranger)
+	out := mustRun(t, "host", "list", "-o", "json", "--token-file", stranger)
 	if !strings.Contains(out, "freeInodes") || strings.Contains(out, name) {
 		t.Errorf("another team sees: %s", out)
 	}

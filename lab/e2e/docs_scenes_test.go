@@ -41,8 +41,8 @@ func (r pageRun) nameRepositories() {
 
 // loseInstallation destroys all hosts once shop is in a snapshot with the page's snapshot.key, and starts empty ones.
 func (r pageRun) loseInstallation() {
-	mustRun(r, "backup", "create", "shop", "--wait") // has the rows archived
-	password := mustRun(r, "password", "shop", "shop_owner")
+	mustRun(r, "backup", "create", "shop") // has the rows archived
+	password := mustRun(r, "role", "password", "shop", "shop_owner")
 	awaitSnapshot(r.T, filepath.Join(testbed.dir, "backups"), filepath.Join(r.dir, "snapshot.key"), password)
 
 	for _, host := range playgroundHosts {

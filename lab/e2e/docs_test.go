@@ -83,7 +83,7 @@ func (r pageRun) startPlayground(kind string) {
 		return
 	}
 
-	mustRun(r, "apply", "-f", filepath.Join(r.dir, "shop.yaml"), "--wait")
+	mustRun(r, "apply", "-f", filepath.Join(r.dir, "shop.yaml"))
 	eventually(r, "shop has a backup", func() (bool, string) { return len(readBackups(r.T, "shop").Backups) > 0, "" })
 	waitHealthy(r, "shop", 2)
 }

@@ -22,8 +22,8 @@ func TestDrainHost(t *testing.T) {
 	w := startWriterAt(t, u.String())
 	waitForWrites(t, w)
 	_, host := primaryOf(t, "move")
-	mustRun(t, "delete", "left", "--confirm", "left") // its data is kept, and does not move
-	out := mustRun(t, "host", "drain", host, "--wait")
+	mustRun(t, "delete", "left", "--confirm", "left", "--wait=false") // its data is kept, and does not move
+	out := mustRun(t, "host", "drain", host, "--yes")
 	if !strings.Contains(out, "retains data of deleted clusters: left") {
 		t.Errorf("drain did not mention the deleted cluster's data:\n%s", out)
 	}
@@ -38,7 +38,7 @@ func TestDrainHost(t *testing.T) {
 	// Each of the three remaining hosts already has an instance.
 	again, _ := primaryOf(t, "move")
 	next := getJSON[api.ClusterDetail](t, "show", "move").Instances[0].Host
-	mustRun(t, "host", "drain", next)
+	mustRun(t, "host", "drain", next, "--yes", "--wait=false")
 	eventually(t, "status reports that the instance cannot move", func() (bool, string) {
 		out, _ := runCLI("", "status", "move")
 		return containsAll(out, []string{"will move off " + next, "host undrain " + next}), out

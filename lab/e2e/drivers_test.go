@@ -28,7 +28,7 @@ func TestDrivers(t *testing.T) {
 	defer purgeCluster(t, "drivers")
 	waitHealthy(t, "drivers", 1)
 	mustRun(t, "psql", "drivers", "--", "-c", drivers.CreateTable)
-	password := strings.TrimSpace(mustRun(t, "password", "drivers", "app"))
+	password := strings.TrimSpace(mustRun(t, "role", "password", "drivers", "app"))
 	ca := filepath.Join(testbed.dir, "ca.pem")
 
 	var all, following []*drivers.Client
@@ -58,11 +58,11 @@ func TestDrivers(t *testing.T) {
 		t.Fatal(err)
 	}
 	services := filepath.Join(t.TempDir(), "pg_service.conf")
-	if err := os.WriteFile(services, []byte(mustRun(t, "service-file", "drivers")), 0o600); err != nil {
+	if err := os.WriteFile(services, []byte(mustRun(t, "dsn", "--format", "service", "drivers")), 0o600); err != nil {
 		t.Fatal(err)
 	}
 
-	mustRun(t, "switchover", "drivers", "--wait")
+	mustRun(t, "switchover", "drivers", "--yes")
 	waitHealthy(t, "drivers", 1)
 	if err := harness.Poll(t.Context(), waitTimeout, "writes to resume", drivers.Progress(following)); err != nil {
 		t.Fatal(err)

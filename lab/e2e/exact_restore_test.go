@@ -32,7 +32,7 @@ func (s *backupStory) addDatabase(name string) {
 }
 
 func (s *backupStory) restoreAs(name string, args ...string) (string, error) {
-	return runCLI("", append([]string{"restore", s.name, "--as", name, "--wait", "--timeout=100s"}, args...)...)
+	return runCLI("", append([]string{"clone", s.name, name, "--timeout=100s"}, args...)...)
 }
 
 // No commit follows either target: one precedes DROP DATABASE, and the other the stop of the cluster.
@@ -47,14 +47,14 @@ func TestRestoreToQuietTime(t *testing.T) {
 		t.Fatalf("restoring to before the drop: %v\n%s", err, out)
 	}
 	waitForResult(t, s.superuser("undropped")+" dbname=books", countNumbers, "10 up to 10")
-	all := getJSON[[]model.Operation](t, "operations", "undropped")
+	all := getJSON[[]model.Operation](t, "operation", "list", "undropped")
 	if !slices.ContainsFunc(all, func(op model.Operation) bool { return strings.Contains(op.Result, "last commit at") }) {
 		t.Errorf("the result lacks the last commit: %#v", all)
 	}
 
 	s.insertUpTo(dsn(t, s.name), 20)
 	beforeStop := s.query(s.superuser(s.name), "clock_timestamp()")
-	if out, err := runCLI(s.manifest(s.name, 0), "apply", "-f", "-", "--yes", "--wait"); err != nil {
+	if out, err := runCLI(s.manifest(s.name, 0), "apply", "-f", "-", "--yes"); err != nil {
 		t.Fatalf("stopping: %v\n%s", err, out)
 	}
 	if out, err := s.restoreInPlace("--to-lsn", "FF/0"); err == nil || !strings.Contains(out, "beyond") ||
@@ -77,7 +77,7 @@ func TestRestoreLosesItsRepository(t *testing.T) {
 		s.insertUpTo(target, n+1)
 		s.exec(target, "select pg_switch_wal()")
 	}
-	mustRun(t, "restore", s.name, "--as", "copy")
+	mustRun(t, "clone", s.name, "copy", "--wait=false")
 	for deadline := time.Now().Add(waitTimeout); instanceFiles(t, "copy", "*/pgdata.new/pgctl_prefetch/0*") == 0; {
 		if time.Sleep(10 * time.Millisecond); time.Now().After(deadline) {
 			t.Fatal("the replay has not begun")
@@ -106,7 +106,7 @@ func TestRestoreDuringDropDatabase(t *testing.T) {
 	s.addDatabase("books")
 	s.addDatabase("broken")
 	s.exec(target, invalidate+"'broken'")
-	mustRun(t, "backup", "create", s.name, "--wait")
+	mustRun(t, "backup", "create", s.name)
 
 	// The drop marks the database as invalid, and then waits for a checkpoint.
 	pid := s.query(target, "(select pid from pg_stat_activity where backend_type = 'checkpointer')")
@@ -138,7 +138,7 @@ func TestRestoreDuringDropDatabase(t *testing.T) {
 	}
 	waitForResult(t, s.superuser("undropped"), countNumbers, "30 up to 30")
 	waitForResult(t, s.superuser("undropped")+" dbname=books", countNumbers, "10 up to 10")
-	mustRun(t, "backup", "verify", s.name, "--wait")
+	mustRun(t, "backup", "verify", s.name)
 
 	s.exec(target, invalidate+"'app'")
 	eventually(t, "the status names the declared database", func() (bool, string) {

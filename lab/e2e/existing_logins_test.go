@@ -101,7 +101,7 @@ func TestExistingLogins(t *testing.T) {
 
 	apply(t, spec(hostTLS, "enableConnectionPooler: true"))
 	pooled := strings.TrimSpace(mustRun(t, "dsn", "vault", "--driver", "pgx", "--via", "hosts", "--pooler")) +
-		"&user=app&password=" + url.QueryEscape(strings.TrimSpace(mustRun(t, "password", "vault", "app")))
+		"&user=app&password=" + url.QueryEscape(strings.TrimSpace(mustRun(t, "role", "password", "vault", "app")))
 	_, host := primaryOf(t, "vault")
 	eventually(t, "the pooler works, and has the roots of pgctl and both hosts", func() (bool, string) {
 		roots := shell("grep -c BEGIN " + testbed.dir + "/" + host + "/data/instances/*/*/tls/ca.crt")

@@ -69,7 +69,7 @@ func TestSwitchover(t *testing.T) {
 		if current, _ := primaryOf(t, "planned"); current == to {
 			continue
 		}
-		mustRun(t, "switchover", "planned", "--to", to, "--wait")
+		mustRun(t, "switchover", "planned", "--to", to, "--yes")
 		if current, _ := primaryOf(t, "planned"); current != to {
 			t.Errorf("primary = %s, want %s", current, to)
 		}
@@ -77,10 +77,10 @@ func TestSwitchover(t *testing.T) {
 		waitHealthy(t, "planned", 2)
 	}
 	checkNoDataLoss(t, w)
-	if out := mustFail(t, "", "switchover", "planned", "--to", old); !strings.Contains(out, "is already the primary") {
-		t.Errorf("unexpected error for a switchover to the primary: %s", out)
+	if out := mustRun(t, "switchover", "planned", "--to", old); !strings.Contains(out, "is already the primary") {
+		t.Errorf("unexpected answer to a switchover to the primary: %s", out)
 	}
-	if out := mustFail(t, "", "switchover", "planed"); !strings.Contains(out, "planned") {
+	if out := mustFail(t, "", "switchover", "planed", "--yes"); !strings.Contains(out, "planned") {
 		t.Errorf("no suggestion for a misspelled cluster: %s", out)
 	}
 	purgeCluster(t, "planned")
@@ -113,12 +113,12 @@ func TestStaleStandbyIsNotPromoted(t *testing.T) {
 	if current, _ := primaryOf(t, "pair"); current == standby {
 		t.Fatal("promoted a standby that lacks acknowledged rows")
 	}
-	out := mustFail(t, "", "failover", "pair", "--to", standby)
+	out := mustFail(t, "", "failover", "pair", "--to", standby, "--yes")
 	if !strings.Contains(out, "allow-data-loss") && !strings.Contains(out, "known to have failed") {
 		t.Errorf("failover that would lose data: %s", out)
 	}
 	eventually(t, "a lossy failover requires confirming that the old primary is dead", func() (bool, string) {
-		out, err := runCLI("", "failover", "pair", "--to", standby, "--allow-data-loss")
+		out, err := runCLI("", "failover", "pair", "--to", standby, "--allow-data-loss", "--yes", "--wait=false")
 		return err != nil && strings.Contains(out, "--old-primary-is-dead"), out
 	})
 	mustRun(t, "dev", "start", primaryHost)

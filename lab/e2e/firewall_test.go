@@ -40,8 +40,8 @@ func TestFirewall(t *testing.T) {
 	status := []string{"status", "wall"}
 
 	lift := blockPort(t, "wall", host, "reject with tcp reset")
-	waitForOutput(t, status, "the port of primary "+first+" is unreachable", "pgctl switchover wall --wait")
-	mustRun(t, "switchover", "wall", "--wait")
+	waitForOutput(t, status, "the port of primary "+first+" is unreachable", "pgctl switchover wall")
+	mustRun(t, "switchover", "wall", "--yes")
 	waitForWrites(t, w)
 	waitForOutput(t, status, "the port of "+first+" is unreachable")
 	waitForOutput(t, []string{"doctor"}, "cannot connect to the port")
@@ -49,12 +49,12 @@ func TestFirewall(t *testing.T) {
 	waitHealthy(t, "wall", 2)
 
 	lift = blockPort(t, "wall", host, "drop")
-	out := mustFail(t, "", "switchover", "wall", "--to", first, "--wait")
+	out := mustFail(t, "", "switchover", "wall", "--to", first, "--yes")
 	if !containsAll(out, []string{"cannot take over", host + " does not answer new connections"}) {
 		t.Errorf("the refusal does not name the port: %s", out)
 	}
 	lift()
-	mustRun(t, "switchover", "wall", "--to", first, "--wait")
+	mustRun(t, "switchover", "wall", "--to", first, "--yes")
 	waitForWrites(t, w)
 	checkNoDataLoss(t, w)
 }
@@ -74,11 +74,11 @@ func TestFirewallWithoutSuccessor(t *testing.T) {
 
 	apply(t, manifest("keep", 2))
 	waitHealthy(t, "keep", 1)
-	mustRun(t, "pause", "keep")
+	mustRun(t, "cluster", "pause", "keep")
 	lift = blockPort(t, "keep", host, "drop")
 	killPostmaster(t, "keep", "keep-1")
 	waitForOutput(t, status, "cannot connect to "+addressOf(host), "timed out")
 	lift()
-	mustRun(t, "resume", "keep")
+	mustRun(t, "cluster", "resume", "keep")
 	waitHealthy(t, "keep", 1)
 }

@@ -14,7 +14,7 @@ import (
 func TestSoleInitialServerLosesData(t *testing.T) {
 	rareCase(t, "hosts")
 
-	mustRun(t, "settings", "set", "servers.timeout", "6s")
+	mustRun(t, "system", "setting", "set", "servers.timeout", "6s")
 	seeds := filepath.Join(testbed.dir, "dev-1", "servers.json")
 	eventually(t, "dev-1 remembers the other servers", func() (bool, string) {
 		text, _ := os.ReadFile(seeds) // may not exist yet
@@ -35,7 +35,7 @@ func TestSoleInitialServerLosesData(t *testing.T) {
 	mustRun(t, "dev", "start", "dev-2")
 	mustRun(t, "dev", "start", "dev-3")
 	eventually(t, "dev-1 has the state of the existing group", func() (bool, string) {
-		out, err := runCLI("", "settings", "get", "servers.timeout", "--address", "127.0.0.1:7432")
+		out, err := runCLI("", "system", "setting", "get", "servers.timeout", "--address", "127.0.0.1:7432")
 		return err == nil && strings.Contains(out, "6s"), out
 	})
 }

@@ -16,7 +16,7 @@ import (
 func waitForCommit(t *testing.T, source, commit string, want model.GitState) {
 	t.Helper()
 	eventually(t, source+" is "+string(want), func() (bool, string) {
-		status := getJSON[api.GitSource](t, "sync", "status", source).Status
+		status := getJSON[api.GitSource](t, "manifest", "git", "show", source).Status
 		return status.Commit == commit && status.State == want, fmt.Sprintf("%+v", status)
 	})
 }
@@ -45,7 +45,9 @@ func TestGitSync(t *testing.T) {
 	}
 	apply(t, manifest("git-old", 0))
 	repository.Push(map[string]string{"db/old.yaml": manifest("git-old", 0)})
-	add := []string{"sync", "add", "infra", repository.Bare, "--path=db", "--team=acme", "--prune", "--interval=5s"}
+	add := []string{
+		"manifest", "git", "add", "infra", repository.Bare, "--path=db", "--team=acme", "--prune", "--interval=5s",
+	}
 	wantOutput(t, mustFail(t, "", append(add, "--dry-run")...), "git-old is managed manually")
 	wantOutput(t, mustRun(t, append(add, "--take-over")...), "db/old.yaml  synced")
 
@@ -54,7 +56,7 @@ func TestGitSync(t *testing.T) {
 		"db/foreign.yaml": strings.Replace(manifest("git-foreign", 0), "acme", "ecom", 1),
 	})
 	waitForCommit(t, "infra", commit, model.GitFailed)
-	wantOutput(t, mustFail(t, "", "sync", "status", "infra"), "restricted to the clusters of team acme")
+	wantOutput(t, mustFail(t, "", "manifest", "git", "show", "infra"), "restricted to the clusters of team acme")
 	waitForOutput(t, []string{"events", "git-app", "--audit"}, "git:infra", commit+":db/app.yaml")
 	waitHealthy(t, "git-app", 0)
 	mustRun(t, "psql", "git-app", "--", "-c", "CREATE TABLE kept AS SELECT 'still here' AS note")
@@ -66,46 +68,46 @@ func TestGitSync(t *testing.T) {
 		})
 	}
 	repository.Push(map[string]string{"db/app.yaml": withWorkMem("6MB"), "db/foreign.yaml": ""})
-	mustRun(t, "sync", "run", "infra")
+	mustRun(t, "manifest", "git", "run", "infra")
 	waitForSQL("SHOW work_mem", "6MB")
 	revision := storedCluster(t, "git-app").Revision
-	if mustRun(t, "sync", "run", "infra"); storedCluster(t, "git-app").Revision != revision {
+	if mustRun(t, "manifest", "git", "run", "infra"); storedCluster(t, "git-app").Revision != revision {
 		t.Error("an unchanged commit changed the cluster")
 	}
 
 	// Manual changes need a flag, and are drift.
 	wantOutput(t, mustFail(t, withWorkMem("7MB"), "apply", "-f", "-"), "is managed by git:infra")
 	wantOutput(t, mustFail(t, "", "delete", "git-app", "--confirm", "git-app"), "is managed by git:infra")
-	if out, err := runCLI(withWorkMem("7MB"), "apply", "-f", "-", "--keep-source"); err != nil {
+	if out, err := runCLI(withWorkMem("7MB"), "apply", "-f", "-", "--keep-source", "--wait=false"); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	wantOutput(t, mustFail(t, "", "sync", "run", "infra"), "drifted", "spec.postgresql.parameters.work_mem")
-	mustRun(t, "sync", "run", "infra", "--correct-drift")
+	wantOutput(t, mustFail(t, "", "manifest", "git", "run", "infra"), "drifted", "spec.postgresql.parameters.work_mem")
+	mustRun(t, "manifest", "git", "run", "infra", "--correct-drift")
 
 	// Neither a refused replacement nor a mass deletion deletes anything.
 	repository.Push(map[string]string{"db/app.yaml": strings.Replace(withWorkMem("6s"), "git-app", "git-new", 1)})
-	wantOutput(t, mustFail(t, "", "sync", "run", "infra"), "work_mem")
+	wantOutput(t, mustFail(t, "", "manifest", "git", "run", "infra"), "work_mem")
 	repository.Push(map[string]string{"db/app.yaml": "", "db/old.yaml": "", "db/README": "empty"})
-	wantOutput(t, mustFail(t, "", "sync", "run", "infra"), "refusing to delete 2 of 2 clusters")
+	wantOutput(t, mustFail(t, "", "manifest", "git", "run", "infra"), "refusing to delete 2 of 2 clusters")
 	if c := storedCluster(t, "git-app"); c.Deleted != nil || c.Spec.Parameters["work_mem"] != "6MB" {
 		t.Fatalf("after bad commits: %+v", c)
 	}
 
 	// A pruned cluster comes back with its data, through git or by hand.
 	repository.Push(map[string]string{"db/old.yaml": manifest("git-old", 0)})
-	mustRun(t, "sync", "run", "infra")
+	mustRun(t, "manifest", "git", "run", "infra")
 	waitStopped(t, "git-app")
 	repository.Push(map[string]string{"db/app.yaml": withWorkMem("6MB"), "db/old.yaml": ""})
-	wantOutput(t, mustFail(t, "", "sync", "run", "infra"), "--confirm-prune 1")
-	mustRun(t, "sync", "run", "infra", "--confirm-prune", "1")
+	wantOutput(t, mustFail(t, "", "manifest", "git", "run", "infra"), "--confirm-prune 1")
+	mustRun(t, "manifest", "git", "run", "infra", "--confirm-prune", "1")
 	waitForSQL("TABLE kept", "still here")
-	wantOutput(t, mustRun(t, "undelete", "git-old"), "its source is now manual")
-	if mustRun(t, "sync", "run", "infra"); storedCluster(t, "git-old").Deleted != nil {
+	wantOutput(t, mustRun(t, "cluster", "undelete", "git-old", "--wait=false"), "its source is now manual")
+	if mustRun(t, "manifest", "git", "run", "infra"); storedCluster(t, "git-old").Deleted != nil {
 		t.Error("an undeleted cluster was pruned again")
 	}
 
 	checkLeaderKilledDuringSync(t, repository)
-	mustRun(t, "sync", "remove", "infra")
+	mustRun(t, "manifest", "git", "remove", "infra")
 	purgeCluster(t, "git-app") // needs no flag any more
 }
 
@@ -126,14 +128,14 @@ func checkLeaderKilledDuringSync(t *testing.T, repository *gittest.Repository) {
 	}
 	var leader string
 	eventually(t, "a Raft leader", func() (bool, string) {
-		servers := getJSON[api.Servers](t, "servers").Servers
+		servers := getJSON[api.Servers](t, "system", "raft", "list").Servers
 		if i := slices.IndexFunc(servers, func(s api.Server) bool { return s.Role == "leader" }); i >= 0 {
 			leader = servers[i].Name
 		}
 		return leader != "", fmt.Sprint(servers)
 	})
 	commit := repository.Push(map[string]string{"db/many.yaml": strings.Join(documents, "---\n")})
-	mustRun(t, "sync", "run", "infra", "--no-wait")
+	mustRun(t, "manifest", "git", "run", "infra", "--wait=false")
 	eventually(t, "the first cluster", func() (bool, string) { return created() > 0, "none" })
 	killHost(t, leader)
 	waitForCommit(t, "infra", commit, model.GitSynced)
@@ -144,16 +146,16 @@ func checkLeaderKilledDuringSync(t *testing.T, repository *gittest.Repository) {
 	waitHealthy(t, "git-app", 0)
 }
 
-// BenchmarkGitPlan measures pgctl sync add --dry-run, from fetch to output, for 500 manifests with parameters that the
-// daemon has not seen before, and then once more. They have ten sets of parameters between them, or in "distinct" one
-// each. In "existing" they change stopped clusters, which are left in the playground.
+// BenchmarkGitPlan measures pgctl manifest git add --dry-run, from fetch to output, for 500 manifests with
+// parameters that the daemon has not seen before, and then once more. They have ten sets of parameters between them,
+// or in "distinct" one each. In "existing" they change stopped clusters, which are left in the playground.
 func BenchmarkGitPlan(b *testing.B) {
 	const count = 500
 	name := func(i int) string { return fmt.Sprintf("plan%d", i) }
 	workMem := 1000
 	// By default, one team may not have that many clusters.
-	mustRun(b, "settings", "set", "team_limits", `{"acme": {"clusters": 1000, "ports": 1000}}`)
-	defer mustRun(b, "settings", "set", "team_limits", "null")
+	mustRun(b, "system", "setting", "set", "team_limits", `{"acme": {"clusters": 1000, "ports": 1000}}`)
+	defer mustRun(b, "system", "setting", "set", "team_limits", "null")
 	for _, c := range []struct {
 		name, want string
 		sets       int
@@ -164,7 +166,7 @@ func BenchmarkGitPlan(b *testing.B) {
 				for i := range count {
 					all.WriteString("---\n" + manifest(name(i), 0))
 				}
-				if out, err := runCLI(all.String(), "apply", "-f", "-"); err != nil {
+				if out, err := runCLI(all.String(), "apply", "-f", "-", "--wait=false"); err != nil {
 					b.Fatal(err, lastLines(out, 5))
 				}
 			}
@@ -180,7 +182,7 @@ func BenchmarkGitPlan(b *testing.B) {
 				repository.Push(files)
 				for _, total := range []*time.Duration{&first, &again} {
 					start := time.Now()
-					out := mustRun(b, "sync", "add", "plan", repository.Bare, "--dry-run", "--take-over")
+					out := mustRun(b, "manifest", "git", "add", "plan", repository.Bare, "--dry-run", "--take-over")
 					*total += time.Since(start)
 					if !strings.Contains(out, c.want) || strings.Count(out, " pending") <= count {
 						b.Fatal(lastLines(out, 5))

@@ -163,21 +163,21 @@ func TestWraparound(t *testing.T) {
 
 	const name = "old"
 	c := newAgedCluster(t, name)
-	mustRun(t, "restart", name, name+"-0", "--wait")
+	mustRun(t, "restart", name+"-0", "--yes")
 	c.awaitReadsOnly()
 	c.scale(3)
-	mustRun(t, "restart", name, name+"-0", "--wait")
+	mustRun(t, "restart", name+"-0", "--yes")
 	c.awaitReadsOnly()
 
 	// The standbys are younger than the slot, so they have no copy. The former primary keeps it until it is forgotten.
 	eventually(t, "a switchover", func() (bool, string) {
-		out, err := runCLI("", "switchover", name, "--to", name+"-1", "--allow-slot-loss", "--wait")
+		out, err := runCLI("", "switchover", name, "--to", name+"-1", "--allow-slot-loss", "--yes")
 		return err == nil, out
 	})
 	expectPsqlRole(t, "app", name)
 	eventually(t, "the lost slot is forgotten", func() (bool, string) {
-		out, err := runCLI("", "slots", name, "--forget", "forgotten")
-		return err == nil, out
+		result, err := tryJSON[api.ChangeResult]("cluster", "slot", "forget", name, "forgotten")
+		return err == nil && result.Changed, fmt.Sprint(result.Message, err)
 	})
 	waitHealthy(t, name, 2)
 	if out, err := c.sql("create table written ()"); err != nil {
@@ -198,7 +198,7 @@ func TestFlushAtWraparound(t *testing.T) {
 
 	asked := readBackups(t, name).FlushWanted
 	eventually(t, "a backup asks for a flush", func() (bool, string) { // it need not if the archiver is quicker
-		out := mustRun(t, "backup", "create", name, "--wait")
+		out := mustRun(t, "backup", "create", name)
 		return readBackups(t, name).FlushWanted > asked, out
 	})
 	eventually(t, "the flush is done", func() (bool, string) {
@@ -245,7 +245,7 @@ func dsnAs(t *testing.T, cluster, user string, flags ...string) string {
 	t.Helper()
 	args := append([]string{"dsn", cluster, "--driver", "pgx", "--via", "hosts"}, flags...)
 	u := parseURL(t, getJSON[api.DSN](t, args...).DSN)
-	u.User = url.UserPassword(user, strings.TrimSpace(mustRun(t, "password", cluster, user)))
+	u.User = url.UserPassword(user, strings.TrimSpace(mustRun(t, "role", "password", cluster, user)))
 	return u.String()
 }
 

@@ -33,7 +33,7 @@ func TestLostInstanceIsReplaced(t *testing.T) {
 	mainPath(t, "ha")
 
 	const name = "healed"
-	mustRun(t, "settings", "set", "replace_instances_after", "10s")
+	mustRun(t, "system", "setting", "set", "replace_instances_after", "10s")
 	apply(t, manifest(name, 3))
 	waitHealthy(t, name, 2)
 	w := startWriter(t, name)

@@ -52,7 +52,7 @@ func TestUnassignedInstanceStops(t *testing.T) {
 		}
 	}
 	killDaemon(t, standby.Host)
-	if out, err := runCLI(manifest("gone", 1), "apply", "-f", "-", "--yes"); err != nil {
+	if out, err := runCLI(manifest("gone", 1), "apply", "-f", "-", "--yes", "--wait=false"); err != nil {
 		t.Fatalf("apply: %v\n%s", err, out)
 	}
 	eventually(t, standby.Name+" is removed", func() (bool, string) {
@@ -166,7 +166,7 @@ func TestMissingBinaries(t *testing.T) {
 	link()
 	reconfigure(t, "dev-4", map[string]string{"postgres_paths = .*": fmt.Sprintf("postgres_paths = [%q]", bin)})
 	eventually(t, "dev-4 has reported the directory", func() (bool, string) {
-		hosts := toJSON(getJSON[[]api.HostDetail](t, "hosts"))
+		hosts := toJSON(getJSON[[]api.HostDetail](t, "host", "list"))
 		return strings.Contains(hosts, bin), hosts
 	})
 	apply(t, manifest("bare", 2, "pgctl: {placement: {dataCenters: [a]}}")) // dev-1 and dev-4

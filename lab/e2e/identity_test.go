@@ -17,7 +17,7 @@ import (
 // createToken creates a token and returns the path of a file that contains it.
 func createToken(t *testing.T, name string, options ...string) string {
 	t.Helper()
-	token := getJSON[api.NewToken](t, append([]string{"token", "create", name}, options...)...)
+	token := getJSON[api.NewToken](t, append([]string{"access", "token", "create", name}, options...)...)
 	file := filepath.Join(t.TempDir(), name)
 	if token.Text == "" {
 		t.Fatalf("no token for %s", name)
@@ -36,36 +36,39 @@ func TestTokenRoles(t *testing.T) {
 	viewer := createToken(t, "eve", "--role", "viewer")
 	theirs := createToken(t, "tom", "--role", "operator", "--team", "ecom")
 	ours := createToken(t, "olga", "--role", "operator", "--team", "acme")
-	if out := mustRun(t, "list", "--token", viewer); !strings.Contains(out, "roles") {
+	if out := mustRun(t, "list", "--token-file", viewer); !strings.Contains(out, "roles") {
 		t.Errorf("a viewer does not see the cluster: %s", out)
 	}
 	for name, c := range map[string]struct {
 		token, want string
 		args        []string
 	}{
-		"viewer reloads":        {viewer, "eve has role viewer", []string{"reload", "roles"}},
-		"viewer drains":         {viewer, "role admin is required", []string{"host", "drain", "dev-4"}},
-		"other team reloads":    {theirs, "no cluster", []string{"reload", "roles"}},
-		"other team's password": {theirs, "role admin is required", []string{"password", "roles", "app"}},
-		"operator sets setting": {ours, "role admin is required", []string{"settings", "set", "x", "1"}},
-		"operator adds token":   {ours, "role admin is required", []string{"token", "create", "x", "--role", "admin"}},
+		"viewer reloads":        {viewer, "eve has role viewer", []string{"cluster", "reload", "roles"}},
+		"viewer drains":         {viewer, "role admin is required", []string{"host", "drain", "dev-4", "--yes"}},
+		"other team reloads":    {theirs, "no cluster", []string{"cluster", "reload", "roles"}},
+		"other team's password": {theirs, "role admin is required", []string{"role", "password", "roles", "app"}},
+		"operator sets setting": {ours, "role admin is required", []string{"system", "setting", "set", "x", "1"}},
+		"operator adds token": {
+			ours, "role admin is required", []string{"access", "token", "create", "x", "--role", "admin"},
+		},
 	} {
-		if out := mustFail(t, "", append(c.args, "--token", c.token)...); !strings.Contains(out, c.want) {
+		if out := mustFail(t, "", append(c.args, "--token-file", c.token)...); !strings.Contains(out, c.want) {
 			t.Errorf("%s: %s", name, out)
 		}
 	}
-	out := mustFail(t, manifest("roles", 2), "apply", "-f", "-", "--yes", "--token", theirs)
+	out := mustFail(t, manifest("roles", 2), "apply", "-f", "-", "--yes", "--token-file", theirs)
 	if !strings.Contains(out, "of team ecom") {
 		t.Errorf("another team's operator applies: %s", out)
 	}
-	mustRun(t, "reload", "roles", "--token", ours)
+	mustRun(t, "cluster", "reload", "roles", "--token-file", ours)
 	text, err := os.ReadFile(ours)
 	if err != nil {
 		t.Fatal(err)
 	}
 	config := filepath.Join(t.TempDir(), "config.toml")
 	caFile := filepath.Join(testbed.dir, "ca.pem")
-	out, err = runCLI(string(text), "login", "127.0.0.4:7432", "--config", config, "--ca", caFile, "--context", "prod")
+	out, err = runCLI(string(text), "context", "login", "127.0.0.4:7432",
+		"--config", config, "--ca", caFile, "--context", "prod")
 	if err != nil {
 		t.Fatalf("login: %v\n%s", err, out)
 	}
@@ -81,14 +84,15 @@ func TestTokenRoles(t *testing.T) {
 	if err = errors.Join(err, os.WriteFile(foreign, certificate, 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	out = mustFail(t, string(text), "login", "127.0.0.4:7432", "--config", config, "--ca", foreign, "--context", "prod")
+	out = mustFail(t, string(text), "context", "login", "127.0.0.4:7432",
+		"--config", config, "--ca", foreign, "--context", "prod")
 	if !strings.Contains(out, "with a different CA") {
 		t.Errorf("unexpected error for reusing a context with another CA: %s", out)
 	}
-	mustRun(t, "token", "revoke", "olga")
+	mustRun(t, "access", "token", "revoke", "olga", "--yes")
 	for n := range 4 {
 		eventually(t, "the revoked token is rejected", func() (bool, string) {
-			out, err := runCLI("", "list", "--token", ours, "--address", fmt.Sprintf("127.0.0.%d:7432", n+1))
+			out, err := runCLI("", "list", "--token-file", ours, "--address", fmt.Sprintf("127.0.0.%d:7432", n+1))
 			return err != nil && strings.Contains(out, "unknown token"), out
 		})
 	}
@@ -104,10 +108,10 @@ func TestTokenRoles(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	mustRun(t, "list", "--cert", bob+".pem", "--key", bob+"-key.pem")
-	mustRun(t, "revoke", bob+".pem")
+	mustRun(t, "list", "--cert", bob+".pem", "--key-file", bob+"-key.pem")
+	mustRun(t, "access", "certificate", "revoke", bob+".pem", "--yes")
 	eventually(t, "the revoked certificate is rejected", func() (bool, string) {
-		out, err := runCLI("", "list", "--cert", bob+".pem", "--key", bob+"-key.pem")
+		out, err := runCLI("", "list", "--cert", bob+".pem", "--key-file", bob+"-key.pem")
 		return err != nil && strings.Contains(out, "rejected the client certificate"), out
 	})
 	for _, line := range []string{
@@ -120,7 +124,7 @@ func TestTokenRoles(t *testing.T) {
 			return regexp.MustCompile(line).MatchString(audit), audit
 		})
 	}
-	mustRun(t, "token", "revoke", "eve")
-	mustRun(t, "token", "revoke", "tom")
+	mustRun(t, "access", "token", "revoke", "eve", "--yes")
+	mustRun(t, "access", "token", "revoke", "tom", "--yes")
 	purgeCluster(t, "roles")
 }

@@ -142,9 +142,10 @@ func execAt(t testing.TB, dsn string, statements ...string) {
 	}
 }
 
-// runImport runs pgctl import for a source whose superuser has sourcePassword.
+// runImport runs pgctl migration import for a source whose superuser has sourcePassword.
 func runImport(name, from string, flags ...string) (string, error) {
-	c := testbed.command(append([]string{"import", name, "--from", from, "--team", "acme", "--yes"}, flags...)...)
+	command := []string{"migration", "import", name, "--from", from, "--team", "acme", "--yes"}
+	c := testbed.command(append(command, flags...)...)
 	c.Env = append(c.Env[:len(c.Env):len(c.Env)], "PGPASSWORD="+sourcePassword)
 	out, err := c.CombinedOutput()
 	return string(out), err
@@ -153,7 +154,7 @@ func runImport(name, from string, flags ...string) (string, error) {
 func mustImport(t testing.TB, name string, instances int, addresses ...string) string {
 	t.Helper()
 	out, err := runImport(name, "postgres://postgres@"+strings.Join(addresses, ","),
-		"--instances", strconv.Itoa(instances), "--wait", "--timeout", (2 * waitTimeout).String())
+		"--instances", strconv.Itoa(instances), "--timeout", (2 * waitTimeout).String())
 	if err != nil {
 		t.Fatalf("import: %v\n%s", err, out)
 	}
@@ -177,7 +178,7 @@ func addressesOf(t testing.TB, cluster string) (addresses []string) {
 // startCutover starts a cutover that waits for the source's shutdown, and returns a function that waits for its end.
 func startCutover(t testing.TB, cluster string) (wait func() string) {
 	t.Helper()
-	c := testbed.command("cutover", cluster, "--await-shutdown", "--timeout", waitTimeout.String())
+	c := testbed.command("migration", "cutover", cluster, "--await-shutdown", "--timeout", waitTimeout.String(), "--yes")
 	var out bytes.Buffer
 	c.Stdout = &out
 	c.Stderr = &out
@@ -217,7 +218,7 @@ func TestImport(t *testing.T) {
 	for _, address := range addresses {
 		waitForResult(t, superuserAt(address), "select pg_is_in_recovery() and current_setting('work_mem') = '7MB'", "true")
 	}
-	wantOutput(t, mustFail(t, "", "cutover", name), "the source is still running")
+	wantOutput(t, mustFail(t, "", "migration", "cutover", name, "--yes"), "the source is still running")
 	before.Stop()
 
 	w := startWriterAt(t, appAt(append([]string{old.address()}, addresses...)...))
@@ -242,7 +243,7 @@ func TestImport(t *testing.T) {
 		}
 	}
 	purgeCluster(t, name)
-	mustRun(t, "secret", "delete", "standby."+name+".credentials.postgresql.acid.zalan.do", "--team", "acme")
+	mustChange(t, "secret", "delete", "standby."+name+".credentials.postgresql.acid.zalan.do", "--team", "acme")
 }
 
 func checkImportRefusals(t *testing.T, name string, old *outsideServer) {
@@ -314,7 +315,7 @@ func BenchmarkCutover(b *testing.B) {
 		b.Logf("writes resumed %s after the source's exit; they paused for %s",
 			report.GapBegan.Add(report.LongestGap).Sub(<-exited).Round(time.Millisecond),
 			report.LongestGap.Round(time.Millisecond))
-		mustRun(b, "delete", name, "--confirm", name, "--keep", "0s")
+		mustRun(b, "delete", name, "--confirm", name, "--keep", "0s", "--wait=false")
 		if err := os.RemoveAll(old.data); err != nil {
 			b.Fatal(err)
 		}

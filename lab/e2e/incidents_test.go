@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -10,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/output"
 	"github.com/pgctl/pgctl/lab/browser"
 )
 
@@ -27,7 +27,7 @@ func awaitIncident(t *testing.T, cluster string, texts ...string) {
 func awaitLeftover(t *testing.T, cluster string, kind api.LeftoverKind) (found api.Leftover) {
 	t.Helper()
 	eventually(t, "there is a leftover of kind "+string(kind), func() (bool, string) {
-		all := getJSON[api.Leftovers](t, "leftovers", cluster).Leftovers
+		all := getJSON[api.Leftovers](t, "cluster", "leftover", "list", cluster).Leftovers
 		at := slices.IndexFunc(all, func(l api.Leftover) bool { return l.Kind == kind && l.Refusal == "" })
 		if at >= 0 {
 			found = all[at]
@@ -95,7 +95,7 @@ func TestIncidentsAreTold(t *testing.T) {
 	awaitDeleted(t, wal)
 	eventually(t, "the note and the task are gone", func() (bool, string) {
 		out := fmt.Sprint(readStatus(t, name).Notes) + mustRun(t, "history", name)
-		return !strings.Contains(out, "pgctl leftovers"), out
+		return !strings.Contains(out, "pgctl cluster leftover"), out
 	})
 }
 
@@ -106,23 +106,23 @@ func TestLeftoversAreDismissed(t *testing.T) {
 	apply(t, manifest(name, 2))
 	waitHealthy(t, name, 1)
 	w := startWriter(t, name)
-	if all := getJSON[api.Leftovers](t, "leftovers", name); len(all.Leftovers)+len(all.SilentHosts) > 0 {
+	if all := getJSON[api.Leftovers](t, "cluster", "leftover", "list", name); len(all.Leftovers)+len(all.SilentHosts) > 0 {
 		t.Fatalf("a new cluster has %+v", all)
 	}
 
-	mustRun(t, "reinit", name, standbysOf(t, name)[0].Name, "--wait")
+	mustRun(t, "instance", "reinit", standbysOf(t, name)[0].Name, "--yes")
 	waitHealthy(t, name, 1)
 	old := awaitLeftover(t, name, api.LeftoverReinitialized)
 	dir := old.Directories[0].Path
-	mustRun(t, "leftovers", name, "--dismiss", old.ID, "--dry-run")
-	mustFail(t, "", "leftovers", name, "--dismiss", old.ID, "--yes")
-	mustFail(t, "", "leftovers", name, "--dismiss", dir, "--confirm", name)
+	mustRun(t, "cluster", "leftover", "delete", name, old.ID, "--dry-run")
+	mustFail(t, "", "cluster", "leftover", "delete", name, old.ID, "--yes")
+	wantOutput(t, mustRun(t, "cluster", "leftover", "delete", name, dir, "--confirm", name), "has no leftover")
 
 	marker := filepath.Join(dir, "pgdata", "pgctl.incarnation")
 	if err := os.Rename(marker, marker+".away"); err != nil {
 		t.Fatal(err)
 	}
-	out := mustFail(t, "", "leftovers", name, "--dismiss", old.ID, "--confirm", name)
+	out := mustFail(t, "", "cluster", "leftover", "delete", name, old.ID, "--confirm", name)
 	if err := os.Rename(marker+".away", marker); err != nil || !strings.Contains(out, "did not create") {
 		t.Fatalf("foreign data: %v: %s", err, out)
 	}
@@ -144,7 +144,7 @@ func TestLeftoversAreDismissed(t *testing.T) {
 
 func dismiss(t *testing.T, cluster string, l api.Leftover) {
 	t.Helper()
-	mustRun(t, "leftovers", cluster, "--dismiss", l.ID, "--confirm", cluster)
+	mustRun(t, "cluster", "leftover", "delete", cluster, l.ID, "--confirm", cluster)
 	awaitDeleted(t, l)
 }
 
@@ -152,11 +152,11 @@ func dismiss(t *testing.T, cluster string, l api.Leftover) {
 // round then judges whether any data was harmed.
 func (r *recoveryRound) dismissLeftovers() {
 	var all api.Leftovers
-	out, _ := runCLI("", "leftovers", r.name, "-o", "json")
-	_ = json.Unmarshal([]byte(out), &all)
+	out, _ := runCLI("", "cluster", "leftover", "list", r.name, "-o", "json")
+	_ = output.Unmarshal([]byte(out), &all)
 	for _, l := range all.Leftovers {
 		if l.Kind != api.LeftoverReplaced {
-			_, err := runCLI("", "leftovers", r.name, "--dismiss", l.ID, "--confirm", r.name)
+			_, err := runCLI("", "cluster", "leftover", "delete", r.name, l.ID, "--confirm", r.name)
 			r.logf("dismissing %s: error %v", l.Description, err)
 		}
 	}
@@ -166,9 +166,9 @@ func TestDismissalEndsTheUndoOfARestore(t *testing.T) {
 	rareCase(t, "backup")
 
 	s, _ := newSingleStory(t, "final")
-	mustRun(t, "restore", s.name, "--confirm", s.name, "--wait")
+	mustRun(t, "restore", s.name, "--confirm", s.name)
 	dismiss(t, s.name, awaitLeftover(t, s.name, api.LeftoverReplaced))
-	if out := mustFail(t, "", "restore", s.name, "--undo", "--confirm", s.name); !strings.Contains(out, "dismissed") {
+	if out := mustFail(t, "", "restore", s.name, "--revert", "--confirm", s.name); !strings.Contains(out, "dismissed") {
 		t.Errorf("undo: %s", out)
 	}
 	mustRun(t, "psql", s.name, "-U", "postgres", "--", "-c", "create table still_there ()")
@@ -177,17 +177,17 @@ func TestDismissalEndsTheUndoOfARestore(t *testing.T) {
 func TestFormerRaftDataIsDismissed(t *testing.T) {
 	rareCase(t, "hosts")
 
-	mustRun(t, "settings", "set", "servers.timeout", "6s")
+	mustRun(t, "system", "setting", "set", "servers.timeout", "6s")
 	killHost(t, "dev-1")
 	waitForServers(t, "dev-4 has replaced dev-1", "dev-2", "dev-3", "dev-4")
 	mustRun(t, "dev", "start", "dev-1")
 
 	var all []api.Leftover
 	eventually(t, "dev-1 has set its Raft data aside", func() (bool, string) {
-		all = getJSON[api.Leftovers](t, "leftovers").Leftovers
+		all = getJSON[api.Leftovers](t, "cluster", "leftover", "list").Leftovers
 		return len(all) == 1 && all[0].Kind == api.LeftoverRaft, fmt.Sprint(all)
 	})
-	mustRun(t, "leftovers", "--dismiss", all[0].ID, "--yes")
+	mustRun(t, "cluster", "leftover", "delete", all[0].ID, "--yes")
 	awaitDeleted(t, all[0])
 	waitForHosts(t)
 }

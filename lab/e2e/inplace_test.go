@@ -20,7 +20,7 @@ func (s *backupStory) insertUpTo(target string, n int) {
 
 // restoreInPlace runs pgctl restore without a prompt, and waits for it.
 func (s *backupStory) restoreInPlace(args ...string) (string, error) {
-	return runCLI("", append([]string{"restore", s.name, "--confirm", s.name, "--wait", "--timeout=100s"}, args...)...)
+	return runCLI("", append([]string{"restore", s.name, "--confirm", s.name, "--timeout=100s"}, args...)...)
 }
 
 func (s *backupStory) mustRestoreInPlace(args ...string) string {
@@ -35,10 +35,10 @@ func (s *backupStory) mustRestoreInPlace(args ...string) string {
 // cancelActive cancels the active operation of a kind in a cluster.
 func cancelActive(t *testing.T, cluster string, kind model.OperationKind) {
 	t.Helper()
-	all := getJSON[[]model.Operation](t, "operations", cluster)
+	all := getJSON[[]model.Operation](t, "operation", "list", cluster)
 	for _, op := range all {
 		if op.Kind == kind && op.Active() {
-			mustRun(t, "operations", "cancel", fmt.Sprint(op.ID))
+			mustChange(t, "operation", "cancel", fmt.Sprint(op.ID))
 			return
 		}
 	}
@@ -91,7 +91,7 @@ func TestRestoreInPlace(t *testing.T) {
 		t.Error("the old data is not kept, or the new data has no backups of its own")
 	}
 
-	s.mustRestoreInPlace("--undo")
+	s.mustRestoreInPlace("--revert")
 	waitForResult(t, target, countNumbers, "150 up to 150")
 	if all := getJSON[api.Backups](t, "backup", "list", s.name).Earlier; len(all) != 1 ||
 		all[0].EndedBy != model.EndedByUndo || len(all[0].Windows) != 1 {
@@ -125,7 +125,7 @@ func TestRestoreFromLiveCluster(t *testing.T) {
 	waitForResult(t, dsn(t, s.name), countNumbers, "100 up to 100")
 	waitForResult(t, s.superuser(clone), "select subslotname is null and not subenabled from pg_subscription", "true")
 	waitForResult(t, s.superuser(s.name), "select subslotname from pg_subscription", "feed")
-	if mustRun(t, "password", clone, "app") == mustRun(t, "password", s.name, "app") ||
+	if mustRun(t, "role", "password", clone, "app") == mustRun(t, "role", "password", s.name, "app") ||
 		instanceFiles(t, clone, "*/origin") != 0 || countFiles(t, location+"/pgctl-*/PG_15_*") != 1 {
 		t.Error("the clone shares credentials or files with its source")
 	}
@@ -151,7 +151,7 @@ func TestRestoreInPlaceRepeatedly(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	pooler.User = url.UserPassword("app", strings.TrimSpace(mustRun(t, "password", s.name, "app")))
+	pooler.User = url.UserPassword("app", strings.TrimSpace(mustRun(t, "role", "password", s.name, "app")))
 	target := pooler.String()
 	for i := range 3 {
 		s.insertUpTo(target, 100*(i+1))
@@ -169,18 +169,18 @@ func TestRestoreInPlaceRepeatedly(t *testing.T) {
 	scale(2)
 	waitForResult(t, target, countNumbers, "200 up to 200")
 	for _, want := range []string{"100 up to 100", "200 up to 200"} {
-		s.mustRestoreInPlace("--undo")
+		s.mustRestoreInPlace("--revert")
 		waitForResult(t, target, countNumbers, want)
 	}
 	waitHealthy(t, s.name, 0)
-	mustRun(t, "switchover", s.name, "--wait")
+	mustRun(t, "switchover", s.name, "--yes")
 	kept, _ := filepath.Glob(testbed.dir + "/*/data/instances/" + s.name + "-?/*.replaced")
 	for _, dir := range kept {
 		if err := os.RemoveAll(dir); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if out, err := s.restoreInPlace("--undo"); err == nil || !strings.Contains(out, "have been deleted") {
+	if out, err := s.restoreInPlace("--revert"); err == nil || !strings.Contains(out, "have been deleted") {
 		t.Errorf("returning to data that has been deleted: %v\n%s", err, out)
 	}
 	s.insertUpTo(target, 210)
@@ -205,7 +205,7 @@ func TestRestoreTablespaceInPlace(t *testing.T) {
 	s.insertUpTo(target, 150)
 	s.mustRestoreInPlace("--to-time", point)
 	waitForResult(t, target, countNumbers, "100 up to 100")
-	s.mustRestoreInPlace("--undo")
+	s.mustRestoreInPlace("--revert")
 	waitForResult(t, target, countNumbers, "150 up to 150")
 
 	apply(t, strings.Replace(manifest(s.name, 1), `"15"`, `"`+s.version+`"`, 1))

@@ -111,7 +111,7 @@ func TestManualConfigEditsAreReverted(t *testing.T) {
 func checkNoPasswordLeaks(t *testing.T, cluster string) {
 	t.Helper()
 	bundle := filepath.Join(t.TempDir(), "bundle.tar.gz")
-	mustRun(t, "debug", "bundle", bundle)
+	mustRun(t, "system", "debug", "bundle", bundle)
 	titles, err := exec.Command("ps", "axww", "-o", "args").Output()
 	if err != nil {
 		t.Fatal(err)
@@ -121,14 +121,14 @@ func checkNoPasswordLeaks(t *testing.T, cluster string) {
 		"events":         mustRun(t, "events", "-o", "json"),
 		"process titles": string(titles),
 		"bundle":         readTarball(t, bundle),
-		"view":           mustRun(t, "debug", "view", cluster),
+		"view":           mustRun(t, "system", "debug", "view", cluster),
 		"show":           mustRun(t, "show", cluster, "-o", "yaml"),
 	}
 	found, err := filepath.Glob(testbed.dir + "/*/data/instances/*/????????/passfile")
 	if err != nil || len(found) == 0 {
 		t.Fatalf("no replication passwords to look for: %v", err)
 	}
-	secrets := []string{strings.TrimSpace(mustRun(t, "password", cluster, "app"))}
+	secrets := []string{strings.TrimSpace(mustRun(t, "role", "password", cluster, "app"))}
 	for _, path := range found {
 		line, err := os.ReadFile(path)
 		if err != nil {
@@ -149,8 +149,8 @@ func checkNoPasswordLeaks(t *testing.T, cluster string) {
 // checkReplay checks that replaying the last recorded view yields the recorded decision.
 func checkReplay(t *testing.T, cluster string) {
 	t.Helper()
-	view := mustRun(t, "debug", "view", cluster)
-	out, err := runCLI(view, "debug", "replay")
+	view := mustRun(t, "system", "debug", "view", cluster)
+	out, err := runCLI(view, "system", "debug", "replay")
 	if err != nil || !strings.Contains(out, `"check": "holds"`) {
 		t.Fatalf("debug replay: %v %s", err, out)
 	}
@@ -220,7 +220,7 @@ func TestForeignDirectory(t *testing.T) {
 		}
 		kept = append(kept, file)
 	}
-	if out, err := runCLI(manifest("foreign", 1), "apply", "-f", "-", "--yes"); err != nil {
+	if out, err := runCLI(manifest("foreign", 1), "apply", "-f", "-", "--yes", "--wait=false"); err != nil {
 		t.Fatalf("apply: %v\n%s", err, out)
 	}
 	waitForEvent(t, "foreign", "was not created by pgctl", "business", "move it elsewhere")

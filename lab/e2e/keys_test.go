@@ -82,7 +82,7 @@ func TestKeyRotation(t *testing.T) {
 	direct := dsn(t, name)
 	w := startWriter(t, name)
 	_, primaryHost := primaryOf(t, name)
-	password := strings.TrimSpace(mustRun(t, "password", name, "app"))
+	password := strings.TrimSpace(mustRun(t, "role", "password", name, "app"))
 	viaPooler := fmt.Sprintf("postgresql://app:%s@%s:%d/app", url.QueryEscape(password), addressOf(primaryHost),
 		getJSON[api.ClusterDetail](t, "show", name).Cluster.Status.PoolerPort)
 	waitForResult(t, viaPooler, "1", "1")
@@ -97,7 +97,7 @@ func TestKeyRotation(t *testing.T) {
 	rotateAllKeys(t, postgres, pooler)
 	mustRun(t, "dev", "start", absent)
 	eventually(t, absent+" has the new keys", func() (bool, string) {
-		keys := getJSON[[]api.Key](t, "keys", "list")
+		keys := getJSON[[]api.Key](t, "access", "key", "list")
 		return !slices.ContainsFunc(keys, func(k api.Key) bool { return k.Pending != "" || k.Behind != nil }), toJSON(keys)
 	})
 	waitHealthy(t, name, 2)
@@ -124,18 +124,18 @@ func TestKeyRotation(t *testing.T) {
 	mustRun(t, "dev", "start", primaryHost)
 	waitHealthy(t, name, 2)
 	checkNoDataLoss(t, w)
-	mustRun(t, "secret", "delete", "kept", "--team", "acme")
+	mustChange(t, "secret", "delete", "kept", "--team", "acme")
 	purgeCluster(t, name)
 }
 
 func rotateAllKeys(t *testing.T, probers ...*prober) {
 	t.Helper()
-	before := getJSON[[]api.Key](t, "keys", "list")
+	before := getJSON[[]api.Key](t, "access", "key", "list")
 	eventually(t, "the first connections", func() (bool, string) { return probers[0].issuer() != "", "none" })
 	issuer := probers[0].issuer()
 	for i, key := range before {
-		mustRun(t, "keys", "rotate", string(key.Name))
-		if after := getJSON[[]api.Key](t, "keys", "list")[i]; after.ID == key.ID {
+		mustRun(t, "access", "key", "rotate", string(key.Name))
+		if after := getJSON[[]api.Key](t, "access", "key", "list")[i]; after.ID == key.ID {
 			t.Errorf("the key %s is still %s", key.Name, key.ID)
 		}
 	}

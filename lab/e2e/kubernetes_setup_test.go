@@ -61,15 +61,15 @@ func onRoutableNetwork(t testing.TB, args ...string) bool {
 	return false
 }
 
-// kubernetes is an API server with the objects from pgctl kube manifests. The namespaces prod and staging belong to
-// team acme, guests belongs to team other, and default to none.
+// kubernetes is an API server with the objects from pgctl system kube manifests. The namespaces prod and staging
+// belong to team acme, guests belongs to team other, and default to none.
 type kubernetes struct {
 	*kubetest.Server
 	t    testing.TB
 	args []string // of the adapter
 	log  *os.File
 
-	operatorCRD bool // instead of that of pgctl kube manifests
+	operatorCRD bool // instead of that of pgctl system kube manifests
 }
 
 func startKubernetes(t testing.TB) *kubernetes {
@@ -77,13 +77,13 @@ func startKubernetes(t testing.TB) *kubernetes {
 	k := &kubernetes{Server: kubetest.Start(t), t: t}
 	dir := t.TempDir()
 	for _, team := range []string{"acme", "other"} {
-		token := getJSON[api.NewToken](t, "token", "create", "kube-"+team, "--role", "admin", "--team", team)
+		token := getJSON[api.NewToken](t, "access", "token", "create", "kube-"+team, "--role", "admin", "--team", team)
 		if err := os.WriteFile(filepath.Join(dir, team), []byte(token.Text), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
 	args := []string{
-		"kube", "manifests", "--name", "test", "--image", "pgctl", "--source-range", podNetwork,
+		"system", "kube", "manifests", "--kubernetes-name", "test", "--image", "pgctl", "--source-range", podNetwork,
 		"--namespace", "prod=acme", "--namespace", "staging=acme", "--namespace", "guests=other",
 	}
 	objects := k.OperatorCRD()

@@ -101,10 +101,10 @@ func checkBadResources(t *testing.T, k *kubernetes) {
 
 // A Service and a Secret of someone else stay as they are, and the Secret provides the password.
 func checkForeignObjects(t *testing.T, k *kubernetes) {
-	if got := strings.TrimSpace(mustRun(t, "password", "shop-staging", "app")); got != "chosen" {
+	if got := strings.TrimSpace(mustRun(t, "role", "password", "shop-staging", "app")); got != "chosen" {
 		t.Errorf("the password is %q", got)
 	}
-	mustRun(t, "password", "shop-staging", "app", "--rotate", "--no-wait")
+	mustRun(t, "role", "rotate", "shop-staging", "app", "--wait=false", "--yes")
 	k.awaitStatus("staging", "shop", "SyncFailed", "Service shop-repl", "lacks the password of role app")
 	service := k.await("services", "staging", "shop-repl", nil)
 	secret := k.await("secrets", "staging", "app.shop"+credentialsSuffix, nil)
@@ -129,7 +129,7 @@ func checkKubernetesTakeOver(t *testing.T, k *kubernetes) {
 	k.Must("", "annotate", "-n", "staging", "postgresql/adopted", "pgctl/cluster=manual", "--overwrite")
 	k.awaitStatus("staging", "adopted", "Running")
 	text := getJSON[api.ClusterDetail](t, "show", "manual").Manifest
-	if out, err := runCLI(text, "apply", "-f", "-", "--yes", "--take-over"); err != nil {
+	if out, err := runCLI(text, "apply", "-f", "-", "--yes", "--take-over", "--wait=false"); err != nil {
 		t.Fatal(err, out)
 	}
 	k.awaitStatus("staging", "adopted", "CreateFailed", "is managed manually")
@@ -141,7 +141,7 @@ func checkKubernetesTakeOver(t *testing.T, k *kubernetes) {
 
 func checkKubernetesRotation(t *testing.T, k *kubernetes) {
 	name := "app.shop" + credentialsSuffix
-	password := getJSON[api.Password](t, "password", "shop-staging", "app", "--rotate", "--no-wait").Password
+	password := getJSON[api.Password](t, "role", "rotate", "shop-staging", "app", "--wait=false", "--yes").Password
 	current := func(o kubeObject) bool { return string(o.Data["password"]) == password }
 	k.await("secrets", "staging", name, current)
 	k.Must("", "patch", "-n", "staging", "secret", name, "-p", `{"stringData": {"password": "edited"}}`)
@@ -237,7 +237,7 @@ func checkKubernetesFailover(t *testing.T, k *kubernetes) {
 	waitHealthy(t, "shop-prod", 2)
 
 	k.Kill()
-	mustRun(t, "switchover", "shop-prod", "--wait")
+	mustRun(t, "switchover", "shop-prod", "--yes")
 	k.Restart()
 	waitForWrites(t, w)
 	checkNoDataLoss(t, w)
@@ -327,7 +327,7 @@ func measureSlice(b *testing.B, s *sightings, fault string) time.Duration {
 	before := latest()
 	old, oldHost := primaryOf(b, cluster)
 	if fault == "switchover" {
-		mustRun(b, "switchover", cluster)
+		mustRun(b, "switchover", cluster, "--yes", "--wait=false")
 	} else {
 		mustRun(b, "dev", "kill", oldHost)
 		defer mustRun(b, "dev", "start", oldHost)

@@ -72,7 +72,7 @@ func startWatcher(t *testing.T, cluster string) *watcher {
 	u.RawQuery = "sslmode=require&connect_timeout=2"
 	detail := getJSON[api.ClusterDetail](t, "show", cluster)
 	addresses := map[string]string{}
-	for _, h := range getJSON[[]api.HostDetail](t, "hosts") {
+	for _, h := range getJSON[[]api.HostDetail](t, "host", "list") {
 		addresses[h.Name] = h.Address
 	}
 	for _, i := range detail.Instances {

@@ -26,12 +26,12 @@ func TestClusterLifecycle(t *testing.T) {
 	waitHealthy(t, "cycle", 1)
 	checkNoDataLoss(t, w)
 
-	mustRun(t, "delete", "cycle", "--confirm", "cycle", "--keep", "1h")
+	mustRun(t, "delete", "cycle", "--confirm", "cycle", "--keep", "1h", "--wait=false")
 	waitStopped(t, "cycle")
 	if out := mustFail(t, manifest("cycle", 2), "apply", "-f", "-", "--yes"); !strings.Contains(out, "undelete") {
 		t.Errorf("applying a deleted cluster does not suggest undelete: %s", out)
 	}
-	mustRun(t, "undelete", "cycle", "--wait")
+	mustRun(t, "cluster", "undelete", "cycle")
 	waitHealthy(t, "cycle", 1)
 	checkNoDataLoss(t, w)
 
@@ -44,7 +44,7 @@ func TestClusterLifecycle(t *testing.T) {
 		}
 	}
 	killHost(t, offline)
-	mustRun(t, "delete", "cycle", "--confirm", "cycle", "--keep", "0s")
+	mustRun(t, "delete", "cycle", "--confirm", "cycle", "--keep", "0s", "--wait=false")
 	eventually(t, "the cluster is purged", func() (bool, string) {
 		out, _ := runCLI("", "list", "-o", "json")
 		return !strings.Contains(out, `"cycle"`), out
@@ -75,7 +75,7 @@ func purgeCluster(t testing.TB, cluster string) {
 	if err := manifests.Validate(new(getJSON[api.ClusterDetail](t, "show", cluster).Cluster)); err != nil {
 		t.Errorf("the stored form of %s: %v", cluster, err)
 	}
-	mustRun(t, "delete", cluster, "--confirm", cluster, "--keep", "1s")
+	mustRun(t, "delete", cluster, "--confirm", cluster, "--keep", "1s", "--wait=false")
 }
 
 // waitStopped waits until all instances of a cluster have stopped, and checks that its data remains.

@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"encoding/json"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -10,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/api/output"
 	"github.com/pgctl/pgctl/api/pgview"
 	"github.com/pgctl/pgctl/lab/browser"
 	"github.com/pgctl/pgctl/model"
@@ -54,7 +54,7 @@ func TestLoadHistoryFindsDroppedIndex(t *testing.T) {
 	dropped := nextMinute()
 	psql("drop index by_customer")
 	apply(t, withPostgres(t, text, "parameters: {work_mem: 5MB}"))
-	mustRun(t, "switchover", cluster, "--wait")
+	mustRun(t, "switchover", cluster, "--yes")
 	startClients()
 	end := nextMinute()
 
@@ -62,7 +62,7 @@ func TestLoadHistoryFindsDroppedIndex(t *testing.T) {
 	eventually(t, "both primaries have saved the last minute", func() (bool, string) {
 		text := mustRun(t, "top", cluster, "--since", dropped.Format(time.RFC3339), "--until", end.Format(time.RFC3339),
 			"--compare", "1m", "-o", "json")
-		return json.Unmarshal([]byte(text), &out) == nil && out.Seconds > 40, text
+		return output.Unmarshal([]byte(text), &out) == nil && out.Seconds > 40, text
 	})
 	if r := out.Rows[0]; r.Name != slowed || r.Before.Calls == 0 || r.TimeMs/r.Calls < 10*r.Before.TimeMs/r.Before.Calls {
 		t.Errorf("the comparison: %s", toJSON(out))

@@ -20,7 +20,7 @@ func startLogicalSource(t testing.TB) *outsideServer {
 
 func mustImportLogically(t testing.TB, name, from string, flags ...string) string {
 	t.Helper()
-	out, err := runImport(name, from, append(flags, "--logical", "--wait", "--timeout=10m")...)
+	out, err := runImport(name, from, append(flags, "--logical", "--timeout=10m")...)
 	if err != nil {
 		t.Fatalf("import: %v\n%s", err, out)
 	}
@@ -39,7 +39,7 @@ func TestLogicalImport(t *testing.T) {
 	w := startWriterAt(t, app)
 	wantOutput(t, mustImportLogically(t, name, "postgres://admin@"+old.address(), "--instances=2", "--database=app"),
 		"keyless", "cache", `REPLICA IDENTITY USING INDEX "spare_id_key"`)
-	closed := "postgres://postgres:" + strings.TrimSpace(mustRun(t, "password", name, "postgres")) + "@" +
+	closed := "postgres://postgres:" + strings.TrimSpace(mustRun(t, "role", "password", name, "postgres")) + "@" +
 		strings.Join(addressesOf(t, name), ",") + "/app?target_session_attrs=primary"
 	if _, err := queryText(t, closed, "1"); err == nil {
 		t.Error("the cluster admits a writer before its cutover")
@@ -47,19 +47,20 @@ func TestLogicalImport(t *testing.T) {
 
 	execAt(t, app, "alter table keyless add m int")
 	execAt(t, app, "update keyless set m = nextval('ticket')", "update cache set n = 2", "select lo_put(4711, 1, 'b')")
-	wantOutput(t, mustFail(t, "", "cutover", name), "nothing is lost")
+	wantOutput(t, mustFail(t, "", "migration", "cutover", name, "--yes"), "nothing is lost")
 	waitForWrites(t, w)
 	if report := w.Stop(); report.Unknown > 0 {
 		t.Errorf("writes to the source have failed: %v", w.Failure())
 	}
 
-	awaitReady(t, name)
-	mustRun(t, "cutover", name, "--checksums")
-	wantOutput(t, mustRun(t, "compare", superuserAt(old.address()), name, "--database=app"), "are the same")
+	awaitReady(t, name, "migration", "cutover")
+	mustRun(t, "migration", "cutover", name, "--checksums", "--yes")
+	wantOutput(t, mustRun(t, "cluster", "compare", superuserAt(old.address()), name, "--database=app"), "are the same")
 	waitForResult(t, closed, "select m + cache.n + nextval('ticket') from keyless, cache", "5")
 	waitForResult(t, closed, "encode(lo_get(4711), 'escape')", "ab")
 	waitForResult(t, app, "select count(*) from pg_class where relreplident = 'i'", "0")
-	wantOutput(t, mustFail(t, "", "compare", superuserAt(old.address()), name), "public.ticket differs in its value")
+	wantOutput(t, mustFail(t, "", "cluster", "compare", superuserAt(old.address()), name),
+		"public.ticket differs in its value")
 	if _, err := queryText(t, app, "nextval('ticket')"); err == nil {
 		t.Error("the source still takes writes")
 	}
@@ -91,9 +92,9 @@ func testLogicalImportAndReturn(t *testing.T, major int) {
 	})
 	s.insertUpTo(app, 110)
 	waitForEvent(t, name, "will be copied again", "slot")
-	awaitReady(t, name)
-	mustRun(t, "cutover", name, "--reverse")
-	wantOutput(t, mustFail(t, "", "import", name, "--abort", "--yes"), "has been cut over")
+	awaitReady(t, name, "migration", "cutover")
+	mustRun(t, "migration", "cutover", name, "--reverse", "--yes")
+	wantOutput(t, mustFail(t, "", "migration", "abort", name, "--confirm", name), "has been cut over")
 
 	cluster := appAt(addressesOf(t, name)...)
 	waitForResult(t, cluster, majorVersion, strconv.Itoa(major))
@@ -105,13 +106,13 @@ func testLogicalImportAndReturn(t *testing.T, major int) {
 	s.insertUpTo(cluster, 130)
 	waitForResult(t, app, countNumbers, "130 up to 130")
 
-	awaitReady(t, name, "--back")
-	mustRun(t, "cutover", name, "--back")
+	awaitReady(t, name, "migration", "rollback")
+	mustRun(t, "migration", "rollback", name, "--yes")
 	execAt(t, app, "insert into numbers values (131)")
 	if _, err := queryText(t, cluster, "1"); err == nil {
 		t.Error("the cluster still admits a writer")
 	}
 	waitForResult(t, s.superuser(name), countNumbers, "131 up to 131")
-	mustRun(t, "import", name, "--abort", "--yes")
+	mustRun(t, "migration", "abort", name, "--confirm", name)
 	waitForResult(t, app, countLeftovers, "0")
 }

@@ -86,10 +86,10 @@ func (p person) grant(t *testing.T) (grant login.Grant) {
 func logIn(t *testing.T, name string) person {
 	p := person{name, filepath.Join(t.TempDir(), "config.toml")}
 	ca := filepath.Join(t.TempDir(), "ca.pem")
-	if err := os.WriteFile(ca, []byte(mustRun(t, "ca")), 0o600); err != nil {
+	if err := os.WriteFile(ca, []byte(mustRun(t, "access", "certificate", "ca")), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	c := p.command("login", "127.0.0.2", "--oidc", "--context", "work", "--ca", ca)
+	c := p.command("context", "login", "127.0.0.2", "--oidc", "--context", "work", "--ca", ca)
 	stderr, _ := c.StderrPipe()
 	startCommand(t, c)
 	var output []string
@@ -99,7 +99,7 @@ func logIn(t *testing.T, name string) person {
 		}
 	}
 	if err := c.Wait(); err != nil {
-		t.Fatalf("pgctl login: %v\n%s", err, strings.Join(output, "\n"))
+		t.Fatalf("pgctl context login: %v\n%s", err, strings.Join(output, "\n"))
 	}
 	return p
 }
@@ -129,7 +129,7 @@ func TestLoginAtIdentityProvider(t *testing.T) {
 		{"oidc.audience", audience},
 		{"oidc.resource", audience},
 	} {
-		mustRun(t, "settings", "set", setting[0], setting[1])
+		mustRun(t, "system", "setting", "set", setting[0], setting[1])
 	}
 	apply(t, manifest("club", 3))
 	waitHealthy(t, "club", 2)
@@ -138,9 +138,9 @@ func TestLoginAtIdentityProvider(t *testing.T) {
 	ann := logIn(t, "ann")
 	whoAmI := []string{"psql", "club", "--", "-Atc", "SELECT 'I am ' || current_user"}
 	ann.await(t, "I am ann", whoAmI...)
-	ann.await(t, "oidc:ann has role viewer", "switchover", "club")
+	ann.await(t, "oidc:ann has role viewer", "switchover", "club", "--yes")
 	ann.await(t, "role admin is required", "psql", "club", "-U", "app")
-	mustRun(t, "settings", "set", "oidc.member_role", "operator")
+	mustRun(t, "system", "setting", "set", "oidc.member_role", "operator")
 	ann.await(t, "restricted to the clusters of team acme", "apply", "--yes", "-f", otherTeamsManifest(t))
 	waitForOutput(t, []string{"events", "--audit"}, "oidc:ann")
 	first := checkRenewal(t, ann)

@@ -92,12 +92,10 @@ func checkLogExport(t *testing.T, cluster, standby string) {
 		t.Fatal(err)
 	}
 	defer syslog.Close()
-	if out := mustFail(t, "", "settings", "set", "logs.export.syslog", "nowhere"); !strings.Contains(out, "tcp://") {
-		t.Errorf("invalid destination: %s", out)
-	}
+	wantOutput(t, mustFail(t, "", "system", "setting", "set", "logs.export.syslog", "nowhere"), "tcp://")
 	raise(t, cluster, standby, "warning", "exported")
-	mustRun(t, "settings", "set", "logs.export.syslog", "tcp://"+syslog.Addr().String())
-	defer mustRun(t, "settings", "set", "logs.export.syslog", "off")
+	mustRun(t, "system", "setting", "set", "logs.export.syslog", "tcp://"+syslog.Addr().String())
+	defer mustRun(t, "system", "setting", "set", "logs.export.syslog", "off")
 	deadline := time.Now().Add(waitTimeout)
 	_ = syslog.(*net.TCPListener).SetDeadline(deadline)
 	for batch := ""; !containsAll(batch, []string{"[" + standby + "]", "WARNING:  exported"}); {

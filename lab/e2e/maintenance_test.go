@@ -27,7 +27,7 @@ func TestMaintenanceRequests(t *testing.T) {
 	waitForWrites(t, w)
 	checkScheduledSwitchover(t)
 	waitForWrites(t, w)
-	mustRun(t, "reload", "ops")
+	mustRun(t, "cluster", "reload", "ops")
 	checkHistory(t)
 	waitHealthy(t, "ops", 2)
 	checkNoDataLoss(t, w)
@@ -56,16 +56,16 @@ func checkInstanceRestart(t *testing.T) {
 	t.Helper()
 	standby := anyStandby(t)
 	before := restartCount(t, standby)
-	mustRun(t, "restart", "ops", standby, "--wait")
+	mustRun(t, "restart", standby, "--yes")
 	if restartCount(t, standby) == before {
-		t.Errorf("restart --wait returned before %s restarted", standby)
+		t.Errorf("restart returned before %s restarted", standby)
 	}
 }
 
 func checkRollingRestart(t *testing.T) {
 	t.Helper()
 	old, _ := primaryOf(t, "ops")
-	mustRun(t, "restart", "ops", "--rolling", "--wait")
+	mustRun(t, "restart", "ops", "--rolling", "--yes")
 	if current, _ := primaryOf(t, "ops"); current == old {
 		t.Errorf("%s is still the primary", current)
 	}
@@ -74,8 +74,8 @@ func checkRollingRestart(t *testing.T) {
 			t.Errorf("%s still has a pending restart", i.Name)
 		}
 	}
-	if out := mustFail(t, "", "restart", "ops", "--pending"); !strings.Contains(out, "has a pending restart") {
-		t.Errorf("unexpected error for restart --pending: %s", out)
+	if out := mustRun(t, "restart", "ops", "--pending"); !strings.Contains(out, "has a pending restart") {
+		t.Errorf("unexpected answer to restart --pending: %s", out)
 	}
 	waitHealthy(t, "ops", 2)
 }
@@ -83,12 +83,12 @@ func checkRollingRestart(t *testing.T) {
 func checkReinit(t *testing.T) {
 	t.Helper()
 	primary, _ := primaryOf(t, "ops")
-	if out := mustFail(t, "", "reinit", "ops", primary); !strings.Contains(out, "it is the primary") {
+	if out := mustFail(t, "", "instance", "reinit", primary, "--yes"); !strings.Contains(out, "it is the primary") {
 		t.Errorf("unexpected error for reinitializing the primary: %s", out)
 	}
 	standby := anyStandby(t)
 	incarnation := incarnationOf(t, standby)
-	mustRun(t, "reinit", "ops", standby, "--wait")
+	mustRun(t, "instance", "reinit", standby, "--yes")
 	if incarnationOf(t, standby) == incarnation {
 		t.Errorf("%s still has its old incarnation", standby)
 	}
@@ -109,8 +109,8 @@ func incarnationOf(t *testing.T, instance string) model.Incarnation {
 func checkPause(t *testing.T) {
 	t.Helper()
 	primary, _ := primaryOf(t, "ops")
-	mustRun(t, "pause", "ops")
-	if out := mustFail(t, "", "pause", "ops"); !strings.Contains(out, "already") {
+	mustRun(t, "cluster", "pause", "ops")
+	if out := mustRun(t, "cluster", "pause", "ops"); !strings.Contains(out, "already") {
 		t.Errorf("paused twice: %s", out)
 	}
 	status := getJSON[api.StatusResponse](t, "status", "ops")
@@ -135,17 +135,18 @@ func checkPause(t *testing.T) {
 	if current, _ := primaryOf(t, "ops"); current != primary {
 		t.Errorf("%s was promoted although failover is paused", current)
 	}
-	mustRun(t, "resume", "ops")
+	mustRun(t, "cluster", "resume", "ops")
 	waitHealthy(t, "ops", 2)
 }
 
 func checkScheduledSwitchover(t *testing.T) {
 	t.Helper()
 	to := anyStandby(t)
-	mustRun(t, "switchover", "ops", "--to", to, "--at", "2999-01-01T00:00:00Z")
+	mustRun(t, "switchover", "ops", "--to", to, "--at", "2999-01-01T00:00:00Z", "--yes", "--wait=false")
 	mustRun(t, "switchover", "ops", "--cancel")
 	waitForOperation(t, "ops", model.OpSwitchover, model.OpCanceled, "")
-	mustRun(t, "switchover", "ops", "--to", to, "--at", time.Now().Add(5*time.Second).UTC().Format(time.RFC3339))
+	soon := time.Now().Add(5 * time.Second).UTC().Format(time.RFC3339)
+	mustRun(t, "switchover", "ops", "--to", to, "--at", soon, "--yes", "--wait=false")
 	eventually(t, to+" is promoted at the scheduled time", func() (bool, string) {
 		current, _ := primaryOf(t, "ops")
 		return current == to, current

@@ -74,18 +74,18 @@ func measureOnlineUpgrade(b *testing.B, tables int) {
 		return report.LongestGap
 	}
 	applyAndWait := func(text string) {
-		c := testbed.command("apply", "-f", "-", "--yes", "--wait", "--timeout=15m")
+		c := testbed.command("apply", "-f", "-", "--yes", "--timeout=15m")
 		c.Stdin = strings.NewReader(atVersion(text, 18))
 		benchRun(b, c)
 	}
-	applyAndWait(text)
+	prepareCutover(b, text)
 	var online time.Duration
 	rounds := roundsOr(b, benchRounds)
 	for range rounds {
-		awaitReady(b, name)
-		online += measure("cutover", func() { mustRun(b, "cutover", name) })
-		awaitReady(b, name, "--back")
-		measure("rollback", func() { mustRun(b, "cutover", name, "--back") })
+		awaitReady(b, name, "upgrade", "cutover")
+		online += measure("cutover", func() { mustRun(b, "upgrade", "cutover", name, "--yes") })
+		awaitReady(b, name, "upgrade", "rollback")
+		measure("rollback", func() { mustRun(b, "upgrade", "rollback", name, "--confirm", name) })
 	}
 	apply(b, atVersion(text, 16))
 	awaitMigration(b, name, "the follower is gone", func(m *model.Migration) bool { return m == nil })
@@ -128,7 +128,7 @@ func BenchmarkLogicalImport(b *testing.B) {
 			mustImportLogically(b, name, "postgres://admin@"+old.address(), "--database=app", "--instances",
 				strconv.Itoa(instances))
 		})
-		mustRun(b, "import", name, "--abort", "--yes")
+		mustRun(b, "migration", "abort", name, "--confirm", name)
 		waitRemoved(b, name)
 		fmt.Printf("import %.1f s; creation %.1f s, dump and restore %.1f s\n", logical, creation, dump)
 		imported = imported + logical

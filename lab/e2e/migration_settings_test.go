@@ -37,10 +37,10 @@ func TestImportCarriesLibrariesAndSettings(t *testing.T) {
 	old.Start()
 
 	source := fmt.Sprint("postgres://postgres@127.0.0.1:", old.Port)
-	wantOutput(t, mustImportLogically(t, name, source, "--instances=1", "--version=17"),
+	wantOutput(t, mustImportLogically(t, name, source, "--instances=1", "--postgres-version=17"),
 		"work_mem", "extension app/citext changes from version 1.5 to 1.6")
-	awaitReady(t, name)
-	mustRun(t, "cutover", name)
+	awaitReady(t, name, "migration", "cutover")
+	mustRun(t, "migration", "cutover", name, "--yes")
 
 	wantOutput(t, sqlAsSuperuser(t, name, "show pgaudit.log; show datestyle; show app.tenant;"+xidEpoch),
 		"role\nGerman, DMY\nnorth\n7")
@@ -49,7 +49,7 @@ func TestImportCarriesLibrariesAndSettings(t *testing.T) {
 		ran := sqlAsSuperuser(t, name, "select maintenance_last_run > to_timestamp("+opened+") from part_config")
 		return ran == "t", ran
 	})
-	wantOutput(t, mustFail(t, "", "compare", source, name, "--schema-only"),
+	wantOutput(t, mustFail(t, "", "cluster", "compare", source, name, "--schema-only"),
 		"setting work_mem differs", "citext differs in its version")
 }
 
@@ -64,7 +64,7 @@ func TestDeclaredImportWaitsForTheEpoch(t *testing.T) {
 	text := manifest(name, 1, fmt.Sprintf("pgctl: {import: {host: 127.0.0.1, port: '%d'}}", old.Port))
 	mustRun(t, "secret", "set", "standby."+name+".credentials.postgresql.acid.zalan.do", "--team", "acme",
 		"username=postgres", "password=none")
-	if out, err := runCLI(text, "apply", "-f", "-", "--yes"); err != nil {
+	if out, err := runCLI(text, "apply", "-f", "-", "--yes", "--wait=false"); err != nil {
 		t.Fatal(out)
 	}
 	eventually(t, "the status names the cause", func() (bool, string) {
@@ -73,11 +73,11 @@ func TestDeclaredImportWaitsForTheEpoch(t *testing.T) {
 	})
 
 	old.Start()
-	awaitReady(t, name)
-	wantOutput(t, mustFail(t, "", "cutover", name), "setting timezone differs")
+	awaitReady(t, name, "migration", "cutover")
+	wantOutput(t, mustFail(t, "", "migration", "cutover", name, "--yes"), "setting timezone differs")
 	apply(t, withParameters(text, "timezone: Asia/Tokyo"))
-	awaitReady(t, name)
-	mustRun(t, "cutover", name)
+	awaitReady(t, name, "migration", "cutover")
+	mustRun(t, "migration", "cutover", name, "--yes")
 	wantOutput(t, sqlAsSuperuser(t, name, xidEpoch), "1")
 }
 
@@ -101,24 +101,26 @@ func TestOnlineUpgradeKeepsStateOutsideTheRows(t *testing.T) {
 	sqlAsSuperuser(t, name, "drop extension pg_cron")
 	wantOutput(t, raiseVersion(t, text, 17),
 		"app/pg_buffercache changes from version 1.3 to 1.5", "work_mem is set by ALTER SYSTEM")
-	awaitReady(t, name)
-	wantOutput(t, mustFail(t, "", "cutover", name), "library pg_cron is missing", "setting work_mem differs")
+	awaitReady(t, name, "upgrade", "cutover")
+	wantOutput(t, mustFail(t, "", "upgrade", "cutover", name, "--yes"),
+		"library pg_cron is missing", "setting work_mem differs")
 
-	awaitReady(t, name)
+	awaitReady(t, name, "upgrade", "cutover")
 	const backwards, column = "transaction IDs go backwards", "app/public.outbox.tx"
-	wantOutput(t, mustRun(t, "cutover", name, "--accept=work_mem", "--accept=pg_cron"), backwards, column)
+	wantOutput(t, mustRun(t, "upgrade", "cutover", name, "--accept=work_mem", "--accept=pg_cron", "--yes"),
+		backwards, column)
 	sqlAsSuperuser(t, name, "insert into outbox default values")
-	awaitReady(t, name, "--back")
-	wantOutput(t, mustRun(t, "major-upgrade", "rollback", name, "--dry-run"), backwards, column)
+	awaitReady(t, name, "upgrade", "rollback")
+	wantOutput(t, mustRun(t, "upgrade", "rollback", name, "--dry-run"), backwards, column)
 
-	mustRun(t, "major-upgrade", "discard", name, "--confirm", name)
+	mustRun(t, "upgrade", "discard", name, "--confirm", name, "--wait=false")
 	awaitMigration(t, name, "the upgrade ends", func(m *model.Migration) bool { return m == nil })
 	eventually(t, "the next upgrade begins", func() (bool, string) {
-		out, err := runCLI(atVersion(text, 18), "apply", "-f", "-", "--yes") // once the follower is gone
+		out, err := runCLI(atVersion(text, 18), "apply", "-f", "-", "--yes", "--wait=false") // once the follower is gone
 		return err == nil, out
 	})
-	awaitReady(t, name)
-	mustRun(t, "cutover", name)
+	awaitReady(t, name, "upgrade", "cutover")
+	mustRun(t, "upgrade", "cutover", name, "--yes")
 	wantOutput(t, sqlAsSuperuser(t, name, `insert into outbox default values;
 		select array_agg(tx::text::bigint >> 32 order by id) from outbox`), "{0,1,2}")
 }

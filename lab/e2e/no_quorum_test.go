@@ -19,42 +19,44 @@ import (
 // notAskedWithoutQuorum lists the commands, with their subcommands, that the test below does not run.
 var notAskedWithoutQuorum = []string{
 	// These call no daemon.
-	"validate", "schema", "explain", "version", "completion", "help", "daemon", "guard", "wal", "dev", "init",
-	"kube manifests", "backup extract", "debug replay", "ca",
+	"manifest validate", "manifest schema", "explain", "version", "completion", "help", "dev", "host init",
+	"system kube manifests", "backup extract", "system debug replay", "access certificate ca",
+	"context list", "context use", "context delete",
 	// These need SSH, Kubernetes, a terminal or a lost installation before they call one.
-	"up", "join", "upgrade", "host add", "host replace", "host reboot", "host uninstall", "kube run", "login",
-	"backup recover",
+	"up", "host join", "host add", "host replace", "host reboot", "host uninstall", "upgrade minor", "system upgrade",
+	"system rollback", "system kube run", "system recover", "context login", "cluster edit",
 	// This one does not end. The console is tested in a browser.
 	"ui",
 }
 
 // argumentsWithoutQuorum has those of the commands for which the words of their usage are not enough.
 var argumentsWithoutQuorum = map[string]string{
-	"adopt":              "old --patroni http://127.0.0.1:1 --dry-run",
-	"backup kit":         "DIR/kit --passphrase-file DIR/phrase",
-	"debug bundle":       "DIR/bundle",
-	"debug profile":      "dev-1 heap DIR/profile",
-	"dns enable-updates": "127.0.0.1:1 --key-file DIR/tsig",
-	"export":             "--dir DIR/export",
-	"import":             "shop --retry",
-	"operations wait":    "1 --timeout 10s",
-	"restore":            "shop --as copy",
-	"revoke":             strings.Repeat("ab", 32),
-	"secret set":         "key a=b",
-	"settings apply":     "-f DIR/settings.yaml",
-	"settings diff":      "-f DIR/settings.yaml",
-	"snapshot restore":   "DIR/snapshot --yes",
-	"snapshot save":      "DIR/second",
-	"team apply":         "-f DIR/team.yaml",
-	"terminate":          "shop --user app",
-	"token create":       "robot --role viewer",
-	"vip pool add":       "pool 10.0.0.1-10.0.0.9",
-	"compare":            "shop shop",
-	"delete":             "shop --confirm shop",
-	"keys rotate":        "gossip",
-	"webhook set":        "--installation",
-	"webhook test":       "--installation",
-	"webhook delete":     "--installation",
+	"access certificate revoke": strings.Repeat("ab", 32),
+	"access key rotate":         "gossip",
+	"access team apply":         "-f DIR/team.yaml",
+	"access token create":       "robot --role viewer",
+	"adopt":                     "old --patroni http://127.0.0.1:1 --dry-run",
+	"client terminate":          "shop --user app",
+	"cluster compare":           "shop shop",
+	"cluster leftover delete":   "shop 1",
+	"delete":                    "shop --confirm shop",
+	"dsn":                       "shop",
+	"manifest export":           "--dir DIR/export",
+	"migration import":          "old --team acme --from postgres://postgres@127.0.0.1:1?passfile=DIR/pgpass",
+	"operation wait":            "1 --timeout 10s",
+	"secret set":                "key a=b",
+	"system debug bundle":       "DIR/bundle",
+	"system debug profile":      "dev-1 heap DIR/profile",
+	"system dns enable-updates": "127.0.0.1:1 --tsig-key-file DIR/tsig",
+	"system kit":                "DIR/kit --passphrase-file DIR/phrase",
+	"system raft restore":       "DIR/snapshot --yes",
+	"system raft save":          "DIR/second",
+	"system setting apply":      "-f DIR/settings.yaml",
+	"system setting diff":       "-f DIR/settings.yaml",
+	"system vip add":            "pool 10.0.0.1-10.0.0.9",
+	"system webhook delete":     "--installation",
+	"system webhook set":        "--installation",
+	"system webhook test":       "--installation",
 }
 
 func TestEveryCommandSaysThatThereIsNoQuorum(t *testing.T) {
@@ -65,6 +67,7 @@ func TestEveryCommandSaysThatThereIsNoQuorum(t *testing.T) {
 	for name, text := range map[string]string{
 		"shop.yaml":     manifest("shop", 2, ""),
 		"tsig":          `key pgctl { algorithm hmac-sha256; secret "c2VjcmV0"; };`,
+		"pgpass":        "*:*:*:*:secret",
 		"phrase":        "correct horse battery staple",
 		"settings.yaml": "custom.key: value",
 		"team.yaml":     "{apiVersion: acid.zalan.do/v1, kind: PostgresTeam, metadata: {name: acme}, spec: {}}",
@@ -73,7 +76,7 @@ func TestEveryCommandSaysThatThereIsNoQuorum(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	mustRun(t, "snapshot", "save", filepath.Join(dir, "snapshot"))
+	mustRun(t, "system", "raft", "save", filepath.Join(dir, "snapshot"))
 
 	killHost(t, "dev-2")
 	killHost(t, "dev-3")
@@ -98,7 +101,7 @@ func TestEveryCommandSaysThatThereIsNoQuorum(t *testing.T) {
 
 	mustRun(t, "dev", "start", "dev-2")
 	eventually(t, "the warning ends", func() (bool, string) {
-		out, err := runCLI("", "settings", "set", "custom.quorum", "back")
+		out, err := runCLI("", "system", "setting", "set", "custom.quorum", "back")
 		return err == nil && !strings.Contains(out, "no Raft quorum"), out
 	})
 }
@@ -115,7 +118,7 @@ func TestConsoleSaysThatThereIsNoQuorum(t *testing.T) {
 	c.Screenshot("no-quorum")
 
 	c.Open(c.text(`find(".notice a", "Runbook").href`))
-	c.Await(`find("h1", "No Raft quorum") && find("pre", "pgctl raft recover")`)
+	c.Await(`find("h1", "No Raft quorum") && find("pre", "pgctl system raft recover")`)
 	c.Screenshot("runbook")
 
 	c.Open(link)
@@ -128,9 +131,10 @@ func TestConsoleSaysThatThereIsNoQuorum(t *testing.T) {
 func commandsWithoutQuorum(t *testing.T) (lines []string) {
 	reference, _ := manual.Find("reference/cli")
 	optional := regexp.MustCompile(`\[.*\]`)
-	examples := strings.NewReplacer("FILE|DIR|-", "DIR/shop.yaml", "CLUSTER|INSTANCE", "shop", "NAME", "shop",
-		"CLUSTER", "shop", "INSTANCE", "shop-0", "HOST", "dev-1", "SERVER", "dev-1", "USER", "postgres", "ID", "1",
-		"KEY", "custom.key", "URL", "https://git.example/x")
+	examples := strings.NewReplacer("FILE|DIR|-", "DIR/shop.yaml", "CLUSTER|INSTANCE", "shop", "NEW-CLUSTER", "copy",
+		"CLUSTER", "shop", "INSTANCE", "shop-0", "HOST", "dev-1", "ROLE", "postgres", "DATABASE", "app", "SLOT", "feed",
+		"OPERATION", "1", "BACKUP", "1", "SETTING", "custom.key", "SECRET", "key", "TOKEN", "robot", "TEAM", "acme",
+		"POOL", "pool", "NEW-SOURCE", "infra", "SOURCE", "infra", "URL", "https://git.example/x")
 
 	for _, heading := range regexp.MustCompile(`(?m)^#+ pgctl (.*)$`).FindAllStringSubmatch(reference.Markdown, -1) {
 		name := heading[1]

@@ -32,7 +32,7 @@ func pooledDSN(t testing.TB, cluster, driver string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	u.User = url.UserPassword("app", strings.TrimSpace(mustRun(t, "password", cluster, "app")))
+	u.User = url.UserPassword("app", strings.TrimSpace(mustRun(t, "role", "password", cluster, "app")))
 	return u.String()
 }
 
@@ -71,30 +71,35 @@ func awaitMigration(t testing.TB, cluster, what string, ok func(*model.Migration
 	})
 }
 
-// awaitReady waits until a cutover with these flags would be accepted.
-func awaitReady(t testing.TB, cluster string, flags ...string) {
+// awaitsCutover reports whether pgctl apply has taken an online upgrade as far as it gets without a person.
+func awaitsCutover(out string, err error) bool {
+	return isPending(err) && strings.Contains(out, "waits for its cutover")
+}
+
+// awaitReady waits until the command of a cutover or a rollback would be accepted.
+func awaitReady(t testing.TB, cluster string, command ...string) {
 	t.Helper()
 	awaitMigration(t, cluster, "the copy begins", func(m *model.Migration) bool {
 		return !m.In(model.MigrationCopying) || m.Copies > 0
 	})
 	awaitMigration(t, cluster, "the copy ends", func(m *model.Migration) bool { return !m.In(model.MigrationCopying) })
 	eventually(t, "a cutover would be accepted", func() (bool, string) {
-		out, err := runCLI("", append([]string{"cutover", cluster, "--dry-run"}, flags...)...)
+		out, err := runCLI("", append(command, cluster, "--dry-run")...)
 		return err == nil, out
 	})
 }
 
 func (u *onlineUpgrade) cutOver(flags ...string) {
 	u.t.Helper()
-	awaitReady(u.t, u.name)
-	mustRun(u.t, append([]string{"cutover", u.name}, flags...)...)
+	awaitReady(u.t, u.name, "upgrade", "cutover")
+	mustRun(u.t, append([]string{"upgrade", "cutover", u.name, "--yes"}, flags...)...)
 	u.expectVersion(u.to)
 }
 
 func (u *onlineUpgrade) rollBack() {
 	u.t.Helper()
-	awaitReady(u.t, u.name, "--back")
-	wantOutput(u.t, mustRun(u.t, "major-upgrade", "rollback", u.name, "--confirm", u.name, "--wait"),
+	awaitReady(u.t, u.name, "upgrade", "rollback")
+	wantOutput(u.t, mustRun(u.t, "upgrade", "rollback", u.name, "--confirm", u.name),
 		"keeping every commit")
 	u.expectVersion(u.from)
 }
@@ -117,7 +122,7 @@ func (u *onlineUpgrade) expectVersion(major int) {
 
 func (u *onlineUpgrade) discard() {
 	u.t.Helper()
-	mustRun(u.t, "major-upgrade", "discard", u.name, "--confirm", u.name)
+	mustRun(u.t, "upgrade", "discard", u.name, "--confirm", u.name, "--wait=false")
 	awaitMigration(u.t, u.name, "the upgrade ends", func(m *model.Migration) bool { return m == nil })
 	waitForResult(u.t, u.superuser(u.name), countLeftovers, "0")
 	// The primary samples its slots once a second. Until then, a switchover is refused for fear of losing them.
@@ -148,9 +153,9 @@ func TestOnlineUpgrade(t *testing.T) {
 	checkNoDataLoss(t, u.w)
 	u.w = startPatientWriter(t, pooledDSN(t, u.name, "pgx"))
 	u.begin()
-	awaitReady(t, u.name)
+	awaitReady(t, u.name, "upgrade", "cutover")
 	wantOutput(t, mustRun(t, "psql", u.follower, "--", "-Atc", countNumbers, "-c", majorVersion), "100 up to 100\n18")
-	wantOutput(t, mustRun(t, "compare", u.name, u.follower, "--schema-only"), "are the same")
+	wantOutput(t, mustRun(t, "cluster", "compare", u.name, u.follower, "--schema-only"), "are the same")
 	wantOutput(t, mustFail(t, "", "delete", u.follower, "--confirm", u.follower), "belongs to the upgrade")
 	wantOutput(t, mustFail(t, "", "restore", u.name, "--confirm", u.name), "during its online upgrade")
 	u.exec(u.direct, "update keyless set n = nextval('ticket') + 1")
@@ -206,16 +211,16 @@ func testOnlineUpgradeToTheEnd(u *onlineUpgrade) {
 	t := u.t
 	tagged := storedCluster(u.t, u.name).Spec.Tags["live-2"]
 	u.begin()
-	awaitReady(t, u.name)
+	awaitReady(t, u.name, "upgrade", "cutover")
 	link := migrationOf(t, u.name).Link
 	for _, cluster := range []string{u.follower, u.name} {
 		eventually(t, "a switchover of "+cluster, func() (bool, string) {
-			out, err := runCLI("", "switchover", cluster, "--wait") // refused until the slots are protected
+			out, err := runCLI("", "switchover", cluster, "--yes") // refused until the slots are protected
 			return err == nil, out
 		})
 	}
-	mustRun(t, "password", u.name, "postgres", "--rotate")
-	if awaitReady(t, u.name); migrationOf(t, u.name).Link != link {
+	mustRun(t, "role", "rotate", u.name, "postgres", "--yes")
+	if awaitReady(t, u.name, "upgrade", "cutover"); migrationOf(t, u.name).Link != link {
 		t.Error("a switchover has started the copy again")
 	}
 	u.cutOver("--checksums")
@@ -227,7 +232,7 @@ func testOnlineUpgradeToTheEnd(u *onlineUpgrade) {
 		t.Errorf("the tags have not passed to the new instances: %v", tags)
 	}
 	mustRun(t, "psql", u.name, "-U", "postgres", "--", "-c", "select")
-	mustRun(t, "switchover", u.name, "--wait")
+	mustRun(t, "switchover", u.name, "--yes")
 	waitForWrites(t, u.w)
 	checkNoDataLoss(t, u.w)
 	purgeCluster(t, u.name)
@@ -251,7 +256,7 @@ func (u *onlineUpgrade) crash(cluster string) {
 // stickCutover starts a cutover that stays fenced until the returned session on the follower is closed.
 func (u *onlineUpgrade) stickCutover() (blocker *pgx.Conn, result <-chan string) {
 	u.t.Helper()
-	awaitReady(u.t, u.name)
+	awaitReady(u.t, u.name, "upgrade", "cutover")
 	blocker, err := pgx.Connect(u.t.Context(), u.superuser(u.follower))
 	if err != nil {
 		u.t.Fatal(err)
@@ -259,7 +264,7 @@ func (u *onlineUpgrade) stickCutover() (blocker *pgx.Conn, result <-chan string)
 	mustExec(u.t, blocker, "begin; select pg_current_xact_id()") // holds up the creation of a slot
 	done := make(chan string, 1)
 	go func() {
-		out, _ := runCLI("", "cutover", u.name)
+		out, _ := runCLI("", "upgrade", "cutover", u.name, "--yes")
 		done <- out
 	}()
 	awaitMigration(u.t, u.name, "the fence", func(m *model.Migration) bool { return m.In(model.MigrationFenced) })
@@ -275,26 +280,26 @@ func TestOnlineUpgradeFaults(t *testing.T) {
 	u.begin()
 	awaitMigration(t, u.name, "the copy begins", func(m *model.Migration) bool { return m.Link != 0 })
 	u.crash(u.name)
-	awaitReady(t, u.name)
+	awaitReady(t, u.name, "upgrade", "cutover")
 	retry := func() { // also resets the count of automatic copies
 		var out string
 		var err error
 		// After a fault, an automatic copy can begin at any moment: before the plan, or between it and the request.
 		eventually(t, "no copy runs", func() (bool, string) {
-			out, err = runCLI("", "major-upgrade", "retry", u.name, "--wait", "--timeout=100s")
+			out, err = runCLI("", "upgrade", "retry", u.name, "--timeout=100s")
 			return !strings.Contains(out, "being copied already") && !strings.Contains(out, "has changed since the plan"), out
 		})
 		if err != nil {
-			t.Fatalf("pgctl major-upgrade retry: %v\n%s", err, out)
+			t.Fatalf("pgctl upgrade retry: %v\n%s", err, out)
 		}
 	}
 
 	retry()
 	u.exec(u.direct, "create table late as select 1 n")
 	waitForResult(t, u.superuser(u.follower), "select n from late", "1")
-	awaitReady(t, u.name)
+	awaitReady(t, u.name, "upgrade", "cutover")
 	u.separatePrimaries()
-	awaitReady(t, u.name)
+	awaitReady(t, u.name, "upgrade", "cutover")
 	u.crash(u.follower)
 	waitForEvent(t, u.name, "will be copied again", "has failed over")
 
@@ -320,11 +325,11 @@ func TestOnlineUpgradeFaults(t *testing.T) {
 	retry()
 	u.cutOver("--checksums")
 	waitForResult(t, u.direct, "select n from late", "1")
-	awaitReady(t, u.name, "--back")
+	awaitReady(t, u.name, "upgrade", "rollback")
 	u.exec(u.superuser(u.follower), "begin read write; insert into numbers values (500); commit")
 	u.exec(u.direct, "insert into numbers values (500)")
 	u.awaitProblem("migration-stalled")
-	mustFail(t, "", "major-upgrade", "rollback", u.name, "--confirm", u.name, "--wait")
+	mustFail(t, "", "upgrade", "rollback", u.name, "--confirm", u.name)
 	u.crash(u.follower)
 	u.awaitProblem("migration-failed")
 	u.exec(u.direct, "create table later as select 2 n")
@@ -340,7 +345,7 @@ func TestOnlineUpgradeLosesHostInExchange(t *testing.T) {
 
 	u := newOnlineUpgrade(t, 17, 3, "")
 	u.begin()
-	awaitReady(t, u.name)
+	awaitReady(t, u.name, "upgrade", "cutover")
 	u.separatePrimaries()
 	_, host := primaryOf(t, u.follower)
 	blocker, result := u.stickCutover()
@@ -366,7 +371,7 @@ func (u *onlineUpgrade) separatePrimaries() {
 		if _, next := primaryOf(t, u.follower); next != old {
 			return true, ""
 		}
-		out, _ := runCLI("", "switchover", u.follower, "--wait")
+		out, _ := runCLI("", "switchover", u.follower, "--yes")
 		return false, out
 	})
 }

@@ -49,5 +49,8 @@ func runRemedy(t *testing.T, p api.Problem) {
 		t.Fatalf("%s: %v", p.Command, err)
 	}
 	words := strings.Split(strings.TrimSuffix(string(out), "\x00"), "\x00")
+	if strings.HasPrefix(p.Command, "pgctl client terminate ") {
+		words = append(words, "--yes") // there is no terminal to ask on
+	}
 	mustRun(t, words[1:]...)
 }

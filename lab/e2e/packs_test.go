@@ -3,7 +3,6 @@ package e2e
 import (
 	"os"
 	"path/filepath"
-	"slices"
 	"testing"
 	"time"
 
@@ -44,7 +43,7 @@ func TestBackupBuildsOnNoCutPack(t *testing.T) {
 	before := s.commitUpTo(10).Format(time.RFC3339Nano)
 	s.exec(dsn(t, s.name), "drop table if exists bulk")
 
-	mustRun(t, "restore", s.name, "--to-time", before, "--confirm", s.name, "--wait")
+	mustRun(t, "restore", s.name, "--to-time", before, "--confirm", s.name)
 	waitForResult(t, dsn(t, s.name), "select sum(length(string_agg)) / 960 from bulk", "3000")
 }
 
@@ -61,7 +60,7 @@ func TestBadBlockIsRepairedFromAnInstance(t *testing.T) {
 	b := s.backUp()
 	s.spoilLargestPack(repository, b, flipped)
 
-	mustRun(t, "settings", "set", "read_back.interval", "15s")
+	mustRun(t, "system", "setting", "set", "read_back.interval", "15s")
 	waitForEvent(t, s.name, "repaired 1 damaged")
 	waitForOutput(t, []string{"backup", "list", s.name}, "0 unproven, 1 repaired, 0 bad; all files were read back")
 	dir := archiveDir(t)
@@ -79,19 +78,18 @@ func TestLostBlockCostsOnlyItsTable(t *testing.T) {
 	before := s.commitUpTo(10).Format(time.RFC3339Nano)
 	s.exec(dsn(t, s.name), "drop table if exists bulk, numbers")
 	s.spoilLargestPack(repository, b, flipped)
-	mustRun(t, "settings", "set", "read_back.interval", "15s")
+	mustRun(t, "system", "setting", "set", "read_back.interval", "15s")
 	waitForOutput(t, []string{"backup", "list", s.name}, "bad: packs-"+b.ID)
 	s.waitIdle(s.name, 2)
-	mustRun(t, "settings", "set", "read_back.interval", "off")
+	mustRun(t, "system", "setting", "set", "read_back.interval", "off")
 	apply(t, s.manifest(s.name, 2))
 
-	restore := func(flags ...string) []string {
-		return slices.Concat([]string{"restore", s.name, "--to-time", before, "--wait"}, flags)
-	}
-	mustRun(t, restore("--database", "app", "--table", "public.numbers")...)
+	undo := []string{"undo", s.name, "--to-time", before, "--database", "app"}
+	clone := []string{"clone", s.name, "rest", "--to-time", before}
+	mustRun(t, append(undo, "--table", "public.numbers")...)
 	waitForResult(t, dsn(t, s.name), countNumbers, "10 up to 10")
-	wantOutput(t, mustFail(t, "", restore("--database", "app", "--table", "public.bulk")...), "--salvage")
-	wantOutput(t, mustFail(t, "", restore("--as", "rest")...), "--salvage")
+	wantOutput(t, mustFail(t, "", append(undo, "--table", "public.bulk")...), "--salvage")
+	wantOutput(t, mustFail(t, "", clone...), "--salvage")
 
 	const (
 		loss = "table public.bulk in database app has lost"
@@ -104,11 +102,11 @@ func TestLostBlockCostsOnlyItsTable(t *testing.T) {
 	wantOutput(t, mustRun(t, append(extract, "--salvage")...), loss)
 	waitForResult(t, startExtracted(t, dir, "data"), countNumbers, "10 up to 10")
 
-	wantOutput(t, mustRun(t, restore("--as", "rest", "--salvage")...), loss)
+	wantOutput(t, mustRun(t, append(clone, "--salvage")...), loss)
 	waitForResult(t, dsn(t, "rest"), rest, "true")
 
 	waitHealthy(t, s.name, 1)
-	wantOutput(t, mustRun(t, restore("--confirm", s.name, "--salvage")...), loss)
+	wantOutput(t, mustRun(t, "restore", s.name, "--to-time", before, "--confirm", s.name, "--salvage"), loss)
 	waitForResult(t, dsn(t, s.name), rest, "true")
 	waitHealthy(t, s.name, 1)
 	waitForResult(t, instanceDSN(t, s.name, standbysOf(t, s.name)[0].Host), rest, "true")
@@ -119,7 +117,7 @@ func TestFailedRestoreKeepsItsBackupForSalvage(t *testing.T) {
 	rareCase(t, "backup")
 
 	s, repository := newSingleStory(t, "spared")
-	mustRun(t, "settings", "set", "read_back.interval", "off")
+	mustRun(t, "system", "setting", "set", "read_back.interval", "off")
 	s.fillFrozenTable()
 	b := s.backUp()
 	apply(t, s.manifest(s.name, 1)) // keeps a second backup, in case a check finds the pack first
@@ -128,16 +126,16 @@ func TestFailedRestoreKeepsItsBackupForSalvage(t *testing.T) {
 	s.spoilLargestPack(repository, b, flipped)
 
 	started := s.query(dsn(t, s.name), "pg_postmaster_start_time()")
-	restore := []string{"restore", s.name, "--to-time", before, "--confirm", s.name, "--wait"}
+	restore := []string{"restore", s.name, "--to-time", before, "--confirm", s.name}
 	wantOutput(t, mustFail(t, "", restore...), "--salvage", "nothing was changed")
 	s.checkUntouched(started)
 
 	s.backUp()
 	s.backUp()
 	waitForOutput(t, []string{"backup", "list", s.name}, "--salvage may need it")
-	restore = append(restore, "--database", "app")
-	wantOutput(t, mustFail(t, "", restore...), "--salvage")
-	wantOutput(t, mustRun(t, append(restore, "--salvage")...), "table public.bulk in database app has lost")
+	undo := []string{"undo", s.name, "--to-time", before, "--database", "app"}
+	wantOutput(t, mustFail(t, "", undo...), "--salvage")
+	wantOutput(t, mustRun(t, append(undo, "--salvage")...), "table public.bulk in database app has lost")
 	waitForResult(t, s.superuser(s.name)+" dbname=app_restored", "select count(*) > 2900 from bulk", "true")
 }
 
@@ -153,7 +151,7 @@ func TestEarlierSeriesIsReadBack(t *testing.T) {
 	s.awaitPurge()
 	s.spoilLargestPack(repository, b, flipped)
 
-	mustRun(t, "settings", "set", "read_back.interval", "10s")
+	mustRun(t, "system", "setting", "set", "read_back.interval", "10s")
 	waitForOutput(t, []string{"backup", "list", s.name}, "1 repaired, 0 bad")
 	if e := s.backups().Earlier[0]; len(e.Usable()) != 3 || len(e.Gaps) > 0 {
 		t.Errorf("after the repair: %s", toJSON(e))

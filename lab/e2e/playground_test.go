@@ -8,7 +8,6 @@ package e2e
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/url"
@@ -24,6 +23,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/output"
 	"github.com/pgctl/pgctl/internal/writer"
 	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/model"
@@ -63,9 +63,7 @@ func startPlayground() error {
 
 // allAlive returns an error unless every host has sent a heartbeat in the last second.
 func allAlive() error {
-	var hosts []api.HostDetail
-	out, _ := runCLI("", "hosts", "-o", "json") // an error does not decode
-	err := json.Unmarshal([]byte(out), &hosts)
+	hosts, err := tryJSON[[]api.HostDetail]("host", "list")
 	for _, h := range hosts {
 		if h.HeartbeatAgeMs == nil || *h.HeartbeatAgeMs > 1000 {
 			return fmt.Errorf("no heartbeat from %s", h.Name)
@@ -78,7 +76,7 @@ func allAlive() error {
 func waitForHosts(t testing.TB) {
 	t.Helper()
 	eventually(t, "all hosts are alive", func() (bool, string) {
-		servers := getJSON[api.Servers](t, "servers").Servers
+		servers := getJSON[api.Servers](t, "system", "raft", "list").Servers
 		err := allAlive()
 		return err == nil && harness.RaftLeader(servers) != "", fmt.Sprint(err, servers)
 	})
@@ -89,7 +87,7 @@ func waitForHosts(t testing.TB) {
 func (p *playground) remove() (logs string, err error) {
 	var hosts []processes
 	out, _ := p.command("dev", "status", "-o", "json").Output() // if it fails, dev down stops the daemons
-	_ = json.Unmarshal(out, &hosts)
+	_ = output.Unmarshal(out, &hosts)
 	for _, h := range hosts {
 		if h.Daemon > 1 {
 			_ = syscall.Kill(h.Daemon, syscall.SIGKILL) // stopping them in turn takes two seconds
@@ -150,6 +148,14 @@ func mustRun(t testing.TB, args ...string) string {
 	return out
 }
 
+// mustChange runs a pgctl command that would also succeed with nothing to do, and checks that it had something.
+func mustChange(t testing.TB, args ...string) {
+	t.Helper()
+	if result, err := tryJSON[output.Change](args...); err != nil || !result.Changed {
+		t.Fatalf("pgctl %s has changed nothing: %v", strings.Join(args, " "), err)
+	}
+}
+
 // mustFail runs a pgctl command that must fail and returns its output, which the caller must check.
 func mustFail(t *testing.T, input string, args ...string) string {
 	t.Helper()
@@ -158,6 +164,12 @@ func mustFail(t *testing.T, input string, args ...string) string {
 		t.Fatalf("pgctl %s succeeded:\n%s", strings.Join(args, " "), out)
 	}
 	return out
+}
+
+// isPending reports whether pgctl has exited because its work awaits a person or a time.
+func isPending(err error) bool {
+	exit, ok := errors.AsType[*exec.ExitError](err)
+	return ok && exit.ExitCode() == 11
 }
 
 // runCLI runs pgctl with input on stdin and returns its combined output.
@@ -182,18 +194,31 @@ func runCLITo(stdout, stderr *bytes.Buffer, input string, args ...string) error 
 // getJSON runs a pgctl command with -o json, retrying until its output decodes.
 func getJSON[T any](t testing.TB, args ...string) (result T) {
 	t.Helper()
-	var out string
-	err := harness.Poll(context.Background(), waitTimeout, "JSON output", func(context.Context) error {
-		// A slow answer is announced on stderr, and status exits nonzero for an unhealthy cluster.
-		var stdout, stderr bytes.Buffer
-		_ = runCLITo(&stdout, &stderr, "", append(args, "-o", "json")...)
-		out = stderr.String() + stdout.String()
-		return json.Unmarshal(stdout.Bytes(), &result)
+	err := harness.Poll(context.Background(), waitTimeout, "JSON output", func(context.Context) (err error) {
+		result, err = tryJSON[T](args...)
+		return err
 	})
 	if err != nil {
-		t.Fatalf("pgctl %s: %v\n%s", strings.Join(args, " "), err, out)
+		t.Fatalf("pgctl %s: %v", strings.Join(args, " "), err)
 	}
 	return result
+}
+
+// tryJSON is like getJSON, but makes one attempt, and may be called from any goroutine.
+func tryJSON[T any](args ...string) (result T, err error) {
+	var stdout, stderr bytes.Buffer
+	exit := runCLITo(&stdout, &stderr, "", append(args, "-o", "json")...)
+
+	// The exit status counts only for a change, which prints a document even if it fails. That of status is the health.
+	var change struct{ Outcome output.Outcome }
+	err = errors.Join(output.Unmarshal(stdout.Bytes(), &result), output.Unmarshal(stdout.Bytes(), &change))
+	if err == nil && change.Outcome != "" {
+		err = exit
+	}
+	if err != nil {
+		return result, fmt.Errorf("%w\n%s%s", err, &stderr, &stdout)
+	}
+	return result, nil
 }
 
 // waitTimeout is generous, for busy machines. With the race detector, each archive_command and restore_command sleeps
@@ -226,7 +251,7 @@ func eventuallyWithin(t testing.TB, timeout time.Duration, name string, cond fun
 // apply applies a manifest and waits until the cluster is healthy.
 func apply(t testing.TB, manifest string) {
 	t.Helper()
-	out, err := runCLI(manifest, "apply", "-f", "-", "--yes", "--wait", "--timeout", waitTimeout.String())
+	out, err := runCLI(manifest, "apply", "-f", "-", "--yes", "--timeout", waitTimeout.String())
 	if err != nil {
 		t.Fatalf("apply: %v\n%s", err, out)
 	}
@@ -289,7 +314,7 @@ func hostOf(t testing.TB, cluster, instance string) string {
 // dsn returns the multi-host DSN with which an application reaches the primary.
 func dsn(t testing.TB, cluster string) string {
 	t.Helper()
-	password := strings.TrimSpace(mustRun(t, "password", cluster, "app"))
+	password := strings.TrimSpace(mustRun(t, "role", "password", cluster, "app"))
 	text := strings.TrimSpace(mustRun(t, "dsn", cluster, "--driver", "pgx", "--via", "hosts"))
 	u, err := url.Parse(text)
 	if err != nil {

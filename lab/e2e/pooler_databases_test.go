@@ -27,7 +27,7 @@ func TestPoolerAndUsersDatabases(t *testing.T) {
 
 	t.Log("rules that admit the pooler only to the declared database are enough; rules that do not admit it are not")
 	const onlyApp = `"hostssl app app 127.0.0.0/8 md5"`
-	if out, err := runCLI(pooledWithRules(onlyApp), "apply", "-f", "-", "--yes"); err != nil {
+	if out, err := runCLI(pooledWithRules(onlyApp), "apply", "-f", "-", "--yes", "--wait=false"); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 	waitForOutput(t, []string{"status", pooled}, "degraded", "a login to database", "failed")
@@ -110,7 +110,7 @@ func checkPoolerLeavesDatabases(t *testing.T, superuser *pgx.Conn, u url.URL) {
 		mustExec(t, superuser, "create database "+pgx.Identifier{name}.Sanitize()+" owner app")
 		u.Path = "/" + name
 		waitForResult(t, u.String(), "1", "1")
-		mustRun(t, "drop", "database", pooled, name, "--confirm", pooled)
+		mustChange(t, "database", "drop", pooled, name, "--confirm", pooled)
 	}
 
 	t.Log("a client keeps its connection, which only the owner's FORCE ends")
@@ -118,7 +118,7 @@ func checkPoolerLeavesDatabases(t *testing.T, superuser *pgx.Conn, u url.URL) {
 	u.Path = "/scratch"
 	client := connectToPooler(t, &u)
 	mustExec(t, client, "create temporary table kept ()")
-	wantOutput(t, mustFail(t, "", "drop", "database", pooled, "scratch", "--confirm", pooled), "1 other session")
+	wantOutput(t, mustFail(t, "", "database", "drop", pooled, "scratch", "--confirm", pooled), "1 other session")
 	mustExec(t, client, "table kept")
 	owner := connectToPooler(t, parseURL(t, dsn(t, pooled)))
 	eventually(t, "the owner drops the database", func() (bool, string) {

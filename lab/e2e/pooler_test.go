@@ -67,7 +67,7 @@ func poolerURL(t *testing.T, host string, flags ...string) *url.URL {
 	t.Helper()
 	args := append([]string{"dsn", pooled, "--pooler", "--driver", "pgx", "--via", "hosts"}, flags...)
 	u := parseURL(t, getJSON[api.DSN](t, args...).DSN)
-	u.User = url.UserPassword("app", strings.TrimSpace(mustRun(t, "password", pooled, "app")))
+	u.User = url.UserPassword("app", strings.TrimSpace(mustRun(t, "role", "password", pooled, "app")))
 	u.Host = net.JoinHostPort(addressOf(host), u.Port())
 	return u
 }
@@ -96,7 +96,7 @@ func checkPoolerLogins(t *testing.T) {
 	if _, err := queryText(t, u.String(), "1"); err != nil {
 		t.Errorf("the cluster is healthy, but its pooler is not ready: %v", err)
 	}
-	mustRun(t, "password", pooled, "app", "--rotate")
+	mustRun(t, "role", "rotate", pooled, "app", "--yes")
 	if _, err := queryText(t, u.String(), "1"); err == nil {
 		t.Error("the pooler admits the old password")
 	}
@@ -160,7 +160,7 @@ func checkPooledPostgresJS(t *testing.T) {
 	defer cancel()
 	node := exec.CommandContext(ctx, "node", "--input-type=module", "-e", script)
 	node.Dir = string(programs)
-	node.Env = append(os.Environ(), "PGPASSWORD="+strings.TrimSpace(mustRun(t, "password", pooled, "app")),
+	node.Env = append(os.Environ(), "PGPASSWORD="+strings.TrimSpace(mustRun(t, "role", "password", pooled, "app")),
 		"DSN="+getJSON[api.DSN](t, "dsn", pooled, "--pooler", "--driver", "postgres.js", "--via", "hosts").DSN)
 	if out, err := node.CombinedOutput(); err != nil {
 		t.Errorf("%v: %s", err, out)
@@ -173,7 +173,7 @@ func switchoverInBackground(t *testing.T, host string, flags ...string) <-chan e
 	port := getJSON[api.ClusterDetail](t, "show", pooled).Cluster.Status.PoolerPort
 	done := make(chan error, 1)
 	go func() {
-		out, err := runCLI("", append([]string{"switchover", pooled}, flags...)...)
+		out, err := runCLI("", append([]string{"switchover", pooled, "--yes", "--wait=false"}, flags...)...)
 		if err != nil {
 			err = fmt.Errorf("%w: %s", err, out)
 		}
@@ -192,7 +192,7 @@ func checkPauseOutlivesDaemon(t *testing.T) {
 	primary, primaryHost := primaryOf(t, pooled)
 	standbys := slices.DeleteFunc(getJSON[api.ClusterDetail](t, "show", pooled).Instances,
 		func(i api.InstanceDetail) bool { return i.Name == primary })
-	raftLeader := harness.RaftLeader(getJSON[api.Servers](t, "servers").Servers)
+	raftLeader := harness.RaftLeader(getJSON[api.Servers](t, "system", "raft", "list").Servers)
 	if standbys[0].Host == raftLeader {
 		slices.Reverse(standbys)
 	}
@@ -268,7 +268,7 @@ func checkPoolersHideRestarts(t *testing.T) {
 		}()
 	}
 	before := restartsOf(t, pooled)
-	mustRun(t, "restart", pooled)
+	mustRun(t, "restart", pooled, "--yes", "--wait=false")
 	eventually(t, "all instances have restarted", func() (bool, string) {
 		n := restartsOf(t, pooled) - before
 		return n == 3, fmt.Sprint(n)
@@ -304,7 +304,7 @@ func checkPauseDeadline(t *testing.T) {
 	_, host := primaryOf(t, pooled)
 	u := poolerURL(t, host)
 	mustExec(t, connectToPooler(t, u), "select 1")
-	mustRun(t, "switchover", pooled, "--wait")
+	mustRun(t, "switchover", pooled, "--yes")
 	waitForEvent(t, pooled, "was not idle", host)
 	primary, _ := primaryOf(t, pooled)
 	waitForResult(t, u.String(), "current_setting('cluster_name')", primary)

@@ -24,7 +24,7 @@ func TestSwitchoverAndRestoreOn19(t *testing.T) {
 	s := newStoryOn19(t)
 	w := startWriter(t, s.name)
 	for range 2 {
-		mustRun(t, "switchover", s.name, "--wait")
+		mustRun(t, "switchover", s.name, "--yes")
 		waitHealthy(t, s.name, 1) // which it is not while a restart is pending
 		waitForWrites(t, w)
 	}
@@ -35,7 +35,7 @@ func TestSwitchoverAndRestoreOn19(t *testing.T) {
 	s.exec(s.superuser(s.name), "checkpoint")
 	target := formatTarget(s.commitUpTo(100))
 	s.commitUpTo(200)
-	mustRun(t, "backup", "verify", s.name, "--wait")
+	mustRun(t, "backup", "verify", s.name)
 	s.waitIdle(s.name, 1)
 	s.mustRestoreInPlace("--to-time", target)
 	waitForResult(t, dsn(t, s.name), countNumbers, "100 up to 100")
@@ -59,9 +59,9 @@ func TestDeletedRowsOn19(t *testing.T) {
 	wantOutput(t, mustRun(t, "status", s.name), warning)
 	waitForResult(t, former+"declared", "select count(*) from seed", "1000")
 	execAt(t, former+"postgres", "create database plain")
-	mustRun(t, "restore", s.name, "--database", "declared", "--wait")
+	mustRun(t, "undo", s.name, "--database", "declared")
 	waitHealthy(t, s.name, 1)
-	mustRun(t, "switchover", s.name, "--wait")
+	mustRun(t, "switchover", s.name, "--yes")
 	waitHealthy(t, s.name, 1)
 
 	const (
@@ -97,14 +97,14 @@ func TestMajorUpgradeTo19(t *testing.T) {
 	execAt(t, s.superuser(s.name), "create extension btree_gist", "create table nets (a inet)",
 		"create index on nets using gist (a)")
 	w := startWriter(t, s.name)
-	wantOutput(t, mustFail(t, atVersion(text, 19), "apply", "-f", "-", "--yes", "--wait", "--timeout=100s"),
+	wantOutput(t, mustFail(t, atVersion(text, 19), "apply", "-f", "-", "--yes", "--timeout=100s"),
 		"half as many locks", "known bug of PostgreSQL 19.", "the rehearsal on", "btree_gist")
 	execAt(t, s.superuser(s.name), "drop table nets")
-	mustRun(t, "major-upgrade", "retry", s.name, "--wait", "--timeout=200s")
+	mustRun(t, "upgrade", "retry", s.name, "--timeout=200s")
 	awaitUpgrade(t, s.name, model.UpgradeCompleted)
 	waitForResult(t, dsn(t, s.name), majorVersion, "19")
 	waitHealthy(t, s.name, 1)
-	mustRun(t, "switchover", s.name, "--wait")
+	mustRun(t, "switchover", s.name, "--yes")
 	waitForWrites(t, w)
 	checkNoDataLoss(t, w)
 }
@@ -118,7 +118,7 @@ func TestUpgradeOfMuleInternalTo19(t *testing.T) {
 	text := manifest(s.name, 1)
 	apply(t, atVersion(text, 18))
 	s.exec(s.superuser(s.name), "create database emacs template template0 encoding 'MULE_INTERNAL' locale 'C'")
-	out := mustFail(t, atVersion(text, 19), "apply", "-f", "-", "--yes", "--wait", "--timeout=100s")
+	out := mustFail(t, atVersion(text, 19), "apply", "-f", "-", "--yes", "--timeout=100s")
 	wantOutput(t, out, "MULE_INTERNAL", "database emacs", "the data is unchanged")
 	waitForResult(t, dsn(t, s.name), majorVersion, "18")
 }
@@ -197,15 +197,15 @@ func TestSlotsWithWALLevelReplicaOn19(t *testing.T) {
 	// The synchronized copy stays if the standby replays the end of decoding before its worker has dropped it.
 	waitForResult(t, "user=pgctl dbname=app host="+sockets+" port="+port, "current_setting('hot_standby_feedback')", "off")
 	p.awaitCopies(0, 2)
-	mustRun(t, "switchover", p.name, "--to", away.Name, "--wait")
+	mustRun(t, "switchover", p.name, "--to", away.Name, "--yes")
 	waitForResult(t, dsn(t, p.name), "select count(database) from pg_replication_slots", "0")
 	p.awaitCopies(0, 2)
 
 	receivers = nil
 	create()
-	step(func() { mustRun(t, "switchover", p.name, "--wait") })
+	step(func() { mustRun(t, "switchover", p.name, "--yes") })
 	_, lost := primaryOf(t, p.name)
 	step(func() { killHost(t, lost) })
 	mustRun(t, "dev", "start", lost)
-	step(func() { mustRun(t, "restart", p.name, "--wait") })
+	step(func() { mustRun(t, "restart", p.name, "--yes") })
 }

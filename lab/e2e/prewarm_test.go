@@ -32,8 +32,8 @@ func TestSuccessorIsWarm(t *testing.T) {
 	}
 	coolDown(t, "warm", standbys[0])
 
-	mustRun(t, "settings", "set", "prewarm.rate", "50Mi")
-	mustRun(t, "switchover", "warm", "--to", standbys[0], "--wait")
+	mustRun(t, "system", "setting", "set", "prewarm.rate", "50Mi")
+	mustRun(t, "switchover", "warm", "--to", standbys[0], "--yes")
 	checkWarmPrimary(t, "warm")
 
 	// These have lost the list with their daemons, and get it from a primary that has not made its own yet.
@@ -57,9 +57,9 @@ func TestNewPrimaryCompletesSlowLoad(t *testing.T) {
 
 	target := createHotCluster(t, "slow")[0]
 	coolDown(t, "slow", target)
-	mustRun(t, "settings", "set", "prewarm.rate", "1M")
+	mustRun(t, "system", "setting", "set", "prewarm.rate", "1M")
 
-	if out := mustRun(t, "switchover", "slow", "--to", target, "--wait"); !strings.Contains(out, "loading the rest") {
+	if out := mustRun(t, "switchover", "slow", "--to", target, "--yes"); !strings.Contains(out, "loading the rest") {
 		t.Errorf("no progress was shown:\n%s", out)
 	}
 	if events := mustRun(t, "events", "slow"); !strings.Contains(events, "the switchover goes ahead") {
@@ -70,7 +70,7 @@ func TestNewPrimaryCompletesSlowLoad(t *testing.T) {
 		t.Errorf("the status does not show the load:\n%s", status)
 	}
 
-	mustRun(t, "settings", "set", "prewarm.rate", "50Mi")
+	mustRun(t, "system", "setting", "set", "prewarm.rate", "50Mi")
 	waitForWarmth(t, "slow", target, "", 0)
 	checkWarmPrimary(t, "slow")
 }
@@ -82,7 +82,7 @@ func createHotCluster(t *testing.T, cluster string) []string {
 		t.Skip("/var/tmp is in memory, where no cache can be cold")
 	}
 
-	mustRun(t, "settings", "set", "prewarm.rate", "off")
+	mustRun(t, "system", "setting", "set", "prewarm.rate", "off")
 	apply(t, manifest(cluster, 3))
 	commit(t, dsn(t, cluster), fmt.Sprintf(`create table pgbench_accounts (aid int primary key, filler char(100));
 		insert into pgbench_accounts select generate_series(1, %d), ''`, hotRows))

@@ -24,7 +24,7 @@ func TestPromotedStandbyLeavesSlotToItsSource(t *testing.T) {
 		"create subscription feed connection $$"+keywordsOf(t, "press")+"$$ publication feed")
 	waitForResult(t, subscriber, "select srsubstate::text from pg_subscription_rel", "r")
 	s.waitIdle(s.name, 1)
-	mustRun(t, "backup", "create", s.name, "--wait")
+	mustRun(t, "backup", "create", s.name)
 	apply(t, s.manifest(name, 2, "standby: {cluster: reader}"))
 	waitFollowing(t, name)
 
@@ -35,7 +35,7 @@ func TestPromotedStandbyLeavesSlotToItsSource(t *testing.T) {
 	wantOutput(t, mustFail(t, s.manifest(name, 2), "apply", "-f", "-"), "subscriptions of the source are disabled")
 	apply(t, s.manifest(name, 2))
 	waitHealthy(t, name, 1)
-	mustRun(t, "switchover", name, "--wait")
+	mustRun(t, "switchover", name, "--yes")
 	waitHealthy(t, name, 1)
 
 	apply(t, s.manifest(s.name, 1))
@@ -48,7 +48,7 @@ func TestPromotedStandbyLeavesSlotToItsSource(t *testing.T) {
 	waitForResult(t, publisher, "select active from pg_replication_slots where slot_name = 'feed'", "false")
 	takeOver := regexp.MustCompile(`ALTER SUBSCRIPTION feed .* ENABLE`).FindString(mustRun(t, "events", name))
 	execAt(t, s.superuser(name), takeOver)
-	mustRun(t, "switchover", name, "--wait")
+	mustRun(t, "switchover", name, "--yes")
 	execAt(t, publisher, "insert into item values (100)")
 	waitForResult(t, s.superuser(name), items+" where n = 100", "1")
 }

@@ -34,11 +34,11 @@ func TestDatabaseMovesDuringCopies(t *testing.T) {
 	execAt(t, admin, "alter database shop set tablespace space")
 	s.backup = plain // for the next attempt
 	apply(t, s.manifest(s.name, 1))
-	mustRun(t, "operations", "wait", id, operationTimeout)
+	mustRun(t, "operation", "wait", id, operationTimeout)
 	waitForEvent(t, s.name, "will be repeated", "moved to another tablespace")
 	s.waitIdle(s.name, 2)
 
-	mustRun(t, "restore", s.name, "--as", "copy", "--wait")
+	mustRun(t, "clone", s.name, "copy")
 	restored := s.superuser("copy")
 	waitForResult(t, restored, "select datallowconn::text from pg_database where datname = 'shop'", "false")
 	execAt(t, restored, "alter database shop allow_connections true")
@@ -46,7 +46,7 @@ func TestDatabaseMovesDuringCopies(t *testing.T) {
 	purgeCluster(t, "copy")
 
 	execAt(t, admin, "create table filler with (fillfactor = 10) as select generate_series(1, 500000)")
-	if out, err := runCLI(s.manifest(s.name, 2), "apply", "-f", "-", "--yes"); err != nil {
+	if out, err := runCLI(s.manifest(s.name, 2), "apply", "-f", "-", "--yes", "--wait=false"); err != nil {
 		t.Fatal(out)
 	}
 	eventually(t, "the copy has listed the files", func() (bool, string) {
@@ -55,7 +55,7 @@ func TestDatabaseMovesDuringCopies(t *testing.T) {
 	})
 	execAt(t, admin, "alter database shop set tablespace pg_default", "alter database shop allow_connections true")
 	waitHealthy(t, s.name, 1)
-	mustRun(t, "switchover", s.name, "--wait")
+	mustRun(t, "switchover", s.name, "--yes")
 	waitForResult(t, s.superuser(s.name)+" dbname=shop", countNumbers, "100 up to 100")
 }
 
@@ -71,7 +71,7 @@ func TestAbsentDataIsRepaired(t *testing.T) {
 	local := instanceDSN(t, s.name, standby.Host)
 	file := func() string {
 		// The scrub makes both instances write their pages, so that nothing overwrites the damage.
-		wantOutput(t, mustRun(t, "backup", "scrub", s.name, "--wait"), "found no damage; compared it with")
+		wantOutput(t, mustRun(t, "backup", "scrub", s.name), "found no damage; compared it with")
 		return dataDirOf(t, s.name, standby.Name) + "/" + s.query(target, "pg_relation_filepath('bulk')")
 	}
 	awaitRepair := func(n int) {
@@ -84,22 +84,22 @@ func TestAbsentDataIsRepaired(t *testing.T) {
 	if err := os.Remove(file()); err != nil {
 		t.Fatal(err)
 	}
-	mustRun(t, "backup", "create", s.name, "--wait")
+	mustRun(t, "backup", "create", s.name)
 	if b := s.waitIdle(s.name, 2).Backups[1]; b.Damage != "" {
 		t.Errorf("the backup after one that has missed a file: %+v", b)
 	}
 	waitForEvent(t, s.name, standby.Name+" is damaged", "of public.bulk in database app is missing")
 	awaitRepair(1)
 	waitHealthy(t, s.name, 1)
-	if out := mustRun(t, "backup", "verify", s.name, "--wait"); strings.Contains(out, "compared") {
+	if out := mustRun(t, "backup", "verify", s.name); strings.Contains(out, "compared") {
 		t.Errorf("the drill has left something out: %s", out)
 	}
 
 	if err := os.Truncate(file(), 8192); err != nil {
 		t.Fatal(err)
 	}
-	mustRun(t, "backup", "create", s.name, "--wait")
-	wantOutput(t, mustFail(t, "", "backup", "verify", s.name, "--wait"), "(public.bulk in database app) is missing")
+	mustRun(t, "backup", "create", s.name)
+	wantOutput(t, mustFail(t, "", "backup", "verify", s.name), "(public.bulk in database app) is missing")
 	waitForEvent(t, s.name, standby.Name+" is damaged", "is missing, but") // the drill has started a scrub
 	awaitRepair(2)
 }
@@ -119,9 +119,9 @@ func TestRestoreOpensEveryDatabase(t *testing.T) {
 	if err := os.Remove(file); err != nil {
 		t.Fatal(err)
 	}
-	mustRun(t, "backup", "create", s.name, "--wait")
+	mustRun(t, "backup", "create", s.name)
 
-	mustRun(t, "restore", s.name, "--backup", s.waitIdle(s.name, 2).Backups[1].ID, "--as", "copy")
+	mustRun(t, "clone", s.name, "copy", "--backup", s.waitIdle(s.name, 2).Backups[1].ID, "--wait=false")
 	eventually(t, "the restore names the file", func() (bool, string) {
 		op := lastOperation(t, "copy", model.OpClone)
 		text := toJSON(op)

@@ -16,7 +16,7 @@ type feed struct {
 }
 
 func (r *recoveryRound) slot() (s api.SlotStatus) {
-	if all, _ := tryJSON[[]api.SlotStatus]("slots", r.name); len(all) > 0 { // callers poll
+	if all, _ := tryJSON[[]api.SlotStatus]("cluster", "slot", "list", r.name); len(all) > 0 { // callers poll
 		s = all[0]
 	}
 	return s
@@ -77,7 +77,7 @@ func (r *recoveryRound) checkFeed() {
 	r.feed.stop()
 	r.sql(oracle.Change{}, "select pg_drop_replication_slot('feed') from pg_replication_slots where slot_name = 'feed'")
 	eventually(r.t, "the slot is forgotten", func() (bool, string) {
-		out, _ := runCLI("", "slots", r.name, "--forget", "feed") // dropping it may have done that
+		out, _ := runCLI("", "cluster", "slot", "forget", r.name, "feed") // dropping it may have done that
 		return !isReported(r.slot()), out
 	})
 	r.startFeed()

@@ -194,10 +194,10 @@ func (r *recoveryRound) repair(victim model.Instance) {
 		r.logf("repairing %s by hand", victim.Name)
 		r.calm()
 		if primary, _ := primaryOf(r.t, r.name); primary == victim.Name {
-			pgctlStep("switchover NAME --wait")(r)
+			pgctlStep("switchover NAME --yes")(r)
 		}
 		if _, replaced := current(); !replaced {
-			r.do("", "reinit", r.name, victim.Name, "--wait")
+			r.do("", "instance", "reinit", victim.Name, "--yes", operationTimeout)
 		}
 	}
 	eventually(r.t, victim.Name+" is repaired", func() (bool, string) {
@@ -243,7 +243,7 @@ func (r *recoveryRound) isRepaired(victim model.Instance) (bool, string) {
 			continue
 		}
 		if i.Damaged() && i.LastScrub().RepairObstacle() != "" && status.Operations == nil {
-			_, _ = runCLI("", "reinit", r.name, i.Name) // refused while it is the primary
+			_, _ = runCLI("", "instance", "reinit", i.Name, "--yes", "--wait=false") // refused while it is the primary
 		}
 		return false, toJSON(status)
 	}

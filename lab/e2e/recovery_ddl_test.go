@@ -43,7 +43,7 @@ func ddlOperations() (all []recoveryOperation) {
 func (d ddl) duringBackup(r *recoveryRound) {
 	r.calm()
 	before := r.newestBackup()
-	d.interrupt(r, func() { r.do("", "backup", "create", r.name) })
+	d.interrupt(r, func() { r.do("", "backup", "create", r.name, "--wait=false") })
 	eventually(r.t, "there is a new backup", func() (bool, string) {
 		return r.newestBackup().ID != before.ID, "the newest is " + before.ID
 	})
@@ -54,7 +54,7 @@ func (d ddl) duringStandbyCopy(r *recoveryRound) {
 	r.calm()
 	r.scale(1)
 	r.Instances = 2
-	d.interrupt(r, func() { r.do(r.ownManifest(), "apply", "-f", "-", "--yes") })
+	d.interrupt(r, func() { r.do(r.ownManifest(), "apply", "-f", "-", "--yes", "--wait=false") })
 	r.apply()
 	r.checkStandbys()
 }

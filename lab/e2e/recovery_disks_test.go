@@ -76,7 +76,7 @@ func (r *recoveryRound) loseAllDisks() {
 			restart()
 		}
 		waitForHosts(r.t)
-		r.do("", "restore", r.name, "--to-time", formatTarget(at), "--confirm", r.name, "--wait")
+		r.do("", "restore", r.name, "--to-time", formatTarget(at), "--confirm", r.name, operationTimeout)
 	})
 	r.undoable = false
 }
@@ -120,7 +120,7 @@ func (r *recoveryRound) restoreOnSmallDisks() {
 	r.calm()
 	at := r.moment(r.upgraded)
 	dsn := r.ledger.target()
-	command := []string{"restore", r.name, "--to-time", formatTarget(at), "--confirm", r.name, "--wait"}
+	command := []string{"restore", r.name, "--to-time", formatTarget(at), "--confirm", r.name}
 
 	r.replaceBy(forkAt(at), func() {
 		grow := r.shrinkDisks()
@@ -146,12 +146,12 @@ func (r *recoveryRound) restoreOnSmallDisks() {
 
 // finishRestore waits for the restore that a command has started, or repeats the command if that has come to nothing.
 func (r *recoveryRound) finishRestore(command []string) {
-	operations := getJSON[[]model.Operation](r.t, "operations")
+	operations := getJSON[[]model.Operation](r.t, "operation", "list")
 	active := slices.IndexFunc(operations, func(op model.Operation) bool {
 		return op.Cluster == r.name && op.Kind == model.OpRestore && op.Active()
 	})
 	if active >= 0 {
-		r.do("", "operations", "wait", fmt.Sprint(operations[active].ID), operationTimeout)
+		r.do("", "operation", "wait", fmt.Sprint(operations[active].ID), operationTimeout)
 		return
 	}
 

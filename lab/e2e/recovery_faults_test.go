@@ -34,7 +34,7 @@ var hostFaults = []recoveryFault{
 	{"the host is killed", 1, (*recoveryRound).killHost},
 	{"the daemon is killed", 1, (*recoveryRound).killDaemon},
 	{"the Raft leader is killed", 1, func(r *recoveryRound, host string) func() {
-		if servers, _ := tryJSON[api.Servers]("servers"); harness.RaftLeader(servers.Servers) != "" {
+		if servers, _ := tryJSON[api.Servers]("system", "raft", "list"); harness.RaftLeader(servers.Servers) != "" {
 			host = harness.RaftLeader(servers.Servers)
 		}
 		return r.killDaemon(host)
@@ -278,7 +278,7 @@ const (
 var progressPoints = map[string]func(*recoveryRound) (path string, reached bool){
 	whenRunning: func(r *recoveryRound) (string, bool) {
 		time.Sleep(harness.PollInterval)
-		all, _ := tryJSON[[]model.Operation]("operations") // it is called again
+		all, _ := tryJSON[[]model.Operation]("operation", "list") // it is called again
 		return "", slices.ContainsFunc(all, func(op model.Operation) bool {
 			return op.Kind == r.kind && op.Phase == model.OpRunning
 		})

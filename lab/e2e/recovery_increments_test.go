@@ -11,7 +11,7 @@ import (
 var incrementOperations = []recoveryOperation{
 	{
 		name: "back up an increment after a switchover", weight: 1.5, lure: 2, needs: (*rr).haveStandby,
-		run: incrementAfter(func(r *rr, _ model.BaseBackup) { pgctlStep("switchover NAME --wait")(r) }),
+		run: incrementAfter(func(r *rr, _ model.BaseBackup) { pgctlStep("switchover NAME --yes")(r) }),
 	},
 	{
 		name: "back up an increment after a crash", weight: 1.5, lure: 2, needs: (*rr).start,
@@ -85,7 +85,7 @@ func (r *recoveryRound) backUpAcrossChecksums() {
 	r.checkpointEverywhere()
 	r.backUpAndProve()
 	r.copyLatest()
-	r.do("", "backup", "delete", r.name, parent.ID, "--wait")
+	r.do("", "backup", "delete", r.name, parent.ID, "--confirm", r.name, operationTimeout)
 }
 
 func (r *recoveryRound) runChecksums(action string) {

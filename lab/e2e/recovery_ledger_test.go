@@ -174,7 +174,7 @@ func (r *recoveryRound) factsAt(ctx context.Context, dsn string) ([]string, erro
 // reportedInvalid returns the databases that a restore of this round has reported as invalid, because their backup
 // ended during DROP DATABASE.
 func (r *recoveryRound) reportedInvalid() (names []string) {
-	out, _ := runCLI("", "operations")
+	out, _ := runCLI("", "operation", "list")
 	for line := range strings.Lines(out) {
 		for _, m := range regexp.MustCompile(`database (\w+) is invalid`).FindAllStringSubmatch(line, -1) {
 			if strings.Contains(line, " "+r.name) {

@@ -86,46 +86,47 @@ var routineOperations = []recoveryOperation{
 	},
 	{
 		name: "switch over", weight: 2, lure: 1, kind: model.OpSwitchover, needs: (*rr).haveStandby, points: ofStop,
-		run: pgctlStep("switchover NAME --wait"),
+		run: pgctlStep("switchover NAME --yes"),
 	},
 	{
 		name: "restart", weight: 1, kind: model.OpRestart, needs: (*rr).start, points: ofStop,
-		run: pgctlStep("restart NAME --wait"),
+		run: pgctlStep("restart NAME --yes"),
 	},
 	{
 		name: "rotate a password", weight: 0.5, kind: model.OpRotation, needs: (*rr).start,
-		run: pgctlStep("password NAME spare --rotate"),
+		run: pgctlStep("role rotate NAME spare --yes"),
 	},
 
 	{
 		name: "back up", weight: 3, lure: 1, kind: model.OpBackup, needs: (*rr).start, points: ofWork,
-		run: pgctlStep("backup create NAME --wait"),
+		run: pgctlStep("backup create NAME"),
 	},
 	{
 		name: "back up in full", weight: 0.5, kind: model.OpBackup, needs: (*rr).start, points: ofWork,
-		run: pgctlStep("backup create NAME --full --wait"),
+		run: pgctlStep("backup create NAME --full"),
 	},
 	{
 		name: "back up for good", weight: 0.5, kind: model.OpBackup, needs: (*rr).start, points: ofWork,
-		run: pgctlStep("backup create NAME --keep --wait"),
+		run: pgctlStep("backup create NAME --no-expiry"),
 	},
 	{
 		name: "let backups expire", weight: 4, lure: 1, kind: model.OpBackup, points: ofWork,
 		needs: (*rr).limitRetention, run: (*rr).expire,
 	},
 	{name: "damage a page", weight: 1.5, lure: 2, needs: (*rr).haveStandby, run: (*rr).damage, points: ofCopy},
-	{name: "scrub", weight: 1, kind: model.OpScrub, needs: (*rr).start, run: pgctlStep("backup scrub NAME --wait")},
+	{name: "scrub", weight: 1, kind: model.OpScrub, needs: (*rr).start, run: pgctlStep("backup scrub NAME")},
 	{
 		name: "dump", weight: 0.5, kind: model.OpDump, needs: (*rr).start, points: ofWork,
-		run: pgctlStep("backup create NAME --logical --wait"),
+		run: pgctlStep("backup create NAME --logical"),
 	},
 	{
 		name: "drill", weight: 1, kind: model.OpDrill, needs: func(r *rr) { r.awaitBackups(1) }, points: ofRestore,
-		run: pgctlStep("backup verify NAME --wait"),
+		run: pgctlStep("backup verify NAME"),
 	},
 	{
 		name: "delete the oldest backup", weight: 1, kind: model.OpDeleteBackup, shrinks: true, points: ofWork,
-		needs: (*rr).haveTwoBackups, run: func(r *rr) { pgctlStep("backup delete NAME --wait " + r.awaitBackups(2))(r) },
+		needs: (*rr).haveTwoBackups,
+		run:   func(r *rr) { pgctlStep("backup delete NAME --confirm NAME " + r.awaitBackups(2))(r) },
 	},
 
 	{
@@ -156,9 +157,12 @@ var routineOperations = []recoveryOperation{
 	{name: "copy TARGET", weight: 2, kind: model.OpClone, closes: 1, points: ofRestore, run: (*rr).copyMoment},
 }
 
-// pgctlStep returns a step that runs a command, in which NAME stands for the cluster.
+// pgctlStep returns a step that runs a command, in which NAME stands for the cluster, and waits for its work.
 func pgctlStep(command string) func(*recoveryRound) {
-	return func(r *recoveryRound) { r.do("", strings.Fields(strings.ReplaceAll(command, "NAME", r.name))...) }
+	return func(r *recoveryRound) {
+		args := strings.Fields(strings.ReplaceAll(command, "NAME", r.name))
+		r.do("", append(args, operationTimeout)...)
+	}
 }
 
 func (r *recoveryRound) newName(prefix string) string {
@@ -168,7 +172,7 @@ func (r *recoveryRound) newName(prefix string) string {
 
 // knowsMaxDataLoss is false for a pgctl from before that field.
 var knowsMaxDataLoss = sync.OnceValue(func() bool {
-	out, _ := runCLI("", "schema")
+	out, _ := runCLI("", "manifest", "schema")
 	return strings.Contains(out, "maxDataLoss")
 })
 
@@ -190,7 +194,7 @@ func (r *recoveryRound) manifest(name string, instances int, extra ...string) st
 
 func (r *recoveryRound) applyManifest(text string) {
 	r.t.Helper()
-	r.do(text, "apply", "-f", "-", "--yes", "--wait")
+	r.do(text, "apply", "-f", "-", "--yes", operationTimeout)
 }
 
 // apply makes the cluster what r describes.
@@ -233,7 +237,7 @@ func (r *recoveryRound) connectLedger() {
 	}
 	r.ledger.connectTo(fmt.Sprintf("host=%s port=%d user=app password='%s' dbname=app target_session_attrs=read-write",
 		strings.Join(hosts, ","), getJSON[api.ClusterDetail](r.t, "show", r.name).Cluster.Status.Port,
-		strings.TrimSpace(r.do("", "password", r.name, "app"))), true)
+		strings.TrimSpace(r.do("", "role", "password", r.name, "app"))), true)
 }
 
 func (r *recoveryRound) stop() {
@@ -262,13 +266,13 @@ func (r *recoveryRound) haveStandby() {
 
 func (r *recoveryRound) delete() {
 	r.deleted = true
-	pgctlStep("delete NAME --confirm NAME --wait")(r)
+	pgctlStep("delete NAME --confirm NAME")(r)
 }
 
 func (r *recoveryRound) undelete() {
 	if r.deleted {
 		r.deleted = false
-		r.do("", "undelete", r.name)
+		r.do("", "cluster", "undelete", r.name, "--wait=false")
 		r.apply()
 	}
 }
@@ -276,7 +280,7 @@ func (r *recoveryRound) undelete() {
 func (r *recoveryRound) recreate() {
 	begun := time.Now()
 	r.ledger.connectTo("", false)
-	pgctlStep("delete NAME --confirm NAME --keep 0 --wait")(r)
+	pgctlStep("delete NAME --confirm NAME --keep 0")(r)
 	r.ledger.with(func(h *oracle.History) { h.Fork(oracle.Period{From: begun, To: time.Now()}, nil) })
 	r.databases = nil
 	r.tablespaces = nil
@@ -299,12 +303,14 @@ func (r *recoveryRound) move() {
 		return slices.ContainsFunc(detail.Instances, func(i api.InstanceDetail) bool { return i.Host == host })
 	})
 	primary, _ := primaryOf(r.t, r.name)
-	r.do("", "move", primary, "--to", free[0], "--yes", "--wait")
+	r.do("", "instance", "move", primary, "--to-host", free[0], "--yes", operationTimeout)
 }
 
 func (r *recoveryRound) reinit() {
-	command := func() []string { return []string{"reinit", r.name, standbysOf(r.t, r.name)[0].Name, "--wait"} }
-	if _, err := runCLI("", append(command(), operationTimeout)...); err != nil && !r.disturbed {
+	command := func() []string {
+		return []string{"instance", "reinit", standbysOf(r.t, r.name)[0].Name, "--yes", operationTimeout}
+	}
+	if _, err := runCLI("", command()...); err != nil && !r.disturbed {
 		r.t.Fatal(err)
 	} else if err != nil { // the standby may have been promoted
 		r.calm()
@@ -326,7 +332,7 @@ func (r *recoveryRound) damage() {
 	r.harmed = append(r.harmed, primary)
 	s.damagePage(primary)
 	eventually(r.t, "the page is repaired", func() (bool, string) {
-		out, err := runCLI("", "backup", "scrub", r.name, "--wait")
+		out, err := runCLI("", "backup", "scrub", r.name)
 		time.Sleep(2 * time.Second) // each finding makes the repair verify its source again
 		return err == nil, out
 	})
@@ -362,7 +368,7 @@ func (r *recoveryRound) upgradeAndRollBack() {
 	r.replaceWith(func(h *oracle.History, took oracle.Period, facts []string) error {
 		defer h.Fork(took, facts)
 		return h.Check(upgrade, facts)
-	}, "major-upgrade", "rollback")
+	}, "upgrade", "rollback")
 	r.undoable = false
 	r.apply() // the manifest still has the new version
 }
@@ -373,7 +379,8 @@ func (r *recoveryRound) upgradeOnlineAndBack() {
 		r.logf("skipped: the cluster cannot be upgraded")
 		return
 	}
-	r.cutOver("--checksums", "--back")
+	r.cutOver()
+	r.turn("upgrade", "rollback", "--confirm", r.name)
 	r.version = 15
 	r.apply()
 	r.leaveOnlineUpgrade()
@@ -384,13 +391,13 @@ func (r *recoveryRound) upgradeOnline() {
 		r.logf("skipped: the cluster cannot be upgraded")
 		return
 	}
-	r.cutOver("--checksums")
-	pgctlStep("major-upgrade discard NAME --confirm NAME")(r)
+	r.cutOver()
+	r.do("", "upgrade", "discard", r.name, "--confirm", r.name, "--wait=false")
 	r.leaveOnlineUpgrade()
 }
 
-// cutOver begins an online upgrade, and runs a cutover with each of the flags. Each must follow a new table.
-func (r *recoveryRound) cutOver(flags ...string) {
+// cutOver begins an online upgrade, and cuts over.
+func (r *recoveryRound) cutOver() {
 	r.dropTablespace() // the new version would lack it
 	r.version = 18
 	r.online = true
@@ -398,14 +405,17 @@ func (r *recoveryRound) cutOver(flags ...string) {
 	r.apply()
 	r.calm()
 	r.kind = model.OpCutover
-	for _, flag := range flags {
-		awaitReady(r.t, r.name, flag)
-		name := r.newName("s")
-		r.sql(oracle.Change{Fact: "table " + name}, "create table %s as select 'table %[1]s' as fact", name)
-		r.upgraded = time.Now()
-		r.do("", "cutover", r.name, flag)
-		r.mustWrite()
-	}
+	r.turn("upgrade", "cutover", "--checksums", "--yes")
+}
+
+// turn runs the command of a cutover or a rollback, which must follow a new table.
+func (r *recoveryRound) turn(command ...string) {
+	awaitReady(r.t, r.name, command...)
+	name := r.newName("s")
+	r.sql(oracle.Change{Fact: "table " + name}, "create table %s as select 'table %[1]s' as fact", name)
+	r.upgraded = time.Now()
+	r.do("", append(command, r.name)...)
+	r.mustWrite()
 }
 
 func (r *recoveryRound) leaveOnlineUpgrade() {
@@ -505,9 +515,9 @@ func (r *recoveryRound) haveBackup() {
 
 func (r *recoveryRound) haveTwoBackups() {
 	r.awaitBackups(1)
-	pgctlStep("backup create NAME --wait")(r)
+	pgctlStep("backup create NAME")(r)
 	if r.hasDrilled() { // the only proven backup cannot be deleted
-		pgctlStep("backup verify NAME --wait")(r)
+		pgctlStep("backup verify NAME")(r)
 	}
 }
 
@@ -521,7 +531,7 @@ func (r *recoveryRound) replace(f fork, args ...string) {
 }
 
 func (r *recoveryRound) replaceWith(f fork, command ...string) {
-	r.replaceBy(f, func() { r.do("", append(command, r.name, "--confirm", r.name, "--wait")...) })
+	r.replaceBy(f, func() { r.do("", append(command, r.name, "--confirm", r.name, operationTimeout)...) })
 }
 
 // replaceBy calls work, which replaces the data, and starts the cluster. The client keeps writing until its connection
@@ -580,16 +590,16 @@ func (r *recoveryRound) haveRestored() {
 	}
 }
 
-func (r *recoveryRound) undoRestore() { r.replace((*oracle.History).Undo, "--undo") }
+func (r *recoveryRound) undoRestore() { r.replace((*oracle.History).Undo, "--revert") }
 
 // undoDrop works in a schema of its own, since the ledger does not know when a restore commits.
 func (r *recoveryRound) undoDrop() {
 	table := "aside." + r.newName("t")
 	r.sql(oracle.Change{}, "create schema if not exists aside; create table %s as select generate_series(1, 100) n", table)
 	r.sql(oracle.Change{}, "drop table if exists %s", table)
-	r.do("", "changes", r.name) // ends a fault that prevents it
+	r.do("", "undo", r.name) // ends a fault that prevents it
 	id := findChange(r.t, r.name, api.DropTable, table).ID
-	r.do("", "restore", r.name, "--before", id, "--database", "app", "--table", table, "--wait")
+	r.do("", "undo", r.name, id, "--database", "app", "--table", table, operationTimeout)
 	r.calm()
 	waitForResult(r.t, r.ledger.target(), "select sum(n) from "+table, "5050")
 }
@@ -598,7 +608,7 @@ func (r *recoveryRound) undoDrop() {
 func (r *recoveryRound) clone(at time.Time) {
 	name := r.newName(r.name + "-c")
 	want := oracle.At(at)
-	args := []string{"restore", r.name, "--as", name, "--wait"}
+	args := []string{"clone", r.name, name}
 	input := ""
 	target := ""
 	if at.IsZero() {
@@ -608,10 +618,10 @@ func (r *recoveryRound) clone(at time.Time) {
 		target = ", timestamp: '" + formatTarget(at) + "'"
 	}
 	if r.Instances > 1 && r.upgraded.IsZero() { // a manifest can save the standby
-		args = []string{"apply", "-f", "-", "--wait"}
+		args = []string{"apply", "-f", "-"}
 		input = r.manifest(name, 1, "clone: {cluster: "+r.name+target+"}")
 	}
-	if out, err := r.try(input, args...); err != nil {
+	if out, err := r.try(input, append(args, operationTimeout)...); err != nil {
 		r.t.Errorf("NOT RESTORABLE: %v\n%s", err, out)
 	} else {
 		facts := r.observe(name)
@@ -623,7 +633,7 @@ func (r *recoveryRound) clone(at time.Time) {
 		}
 		r.check(name, want, facts)
 	}
-	_, _ = runCLI("", "delete", name, "--confirm", name, "--keep", "0") // or else at the end of the round
+	_, _ = runCLI("", "delete", name, "--confirm", name, "--keep", "0", "--wait=false") // or else at the end of the round
 }
 
 func (r *recoveryRound) copyLatest() { r.clone(time.Time{}) }
@@ -640,5 +650,5 @@ func (r *recoveryRound) promoteCopy() {
 	facts := r.observe(name)
 	want.To = time.Now()
 	r.check(name, want, facts)
-	r.do("", "delete", name, "--confirm", name, "--keep", "0")
+	r.do("", "delete", name, "--confirm", name, "--keep", "0", "--wait=false")
 }

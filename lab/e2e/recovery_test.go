@@ -3,7 +3,6 @@ package e2e
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -271,22 +270,27 @@ func (r *recoveryRound) do(input string, args ...string) (out string) {
 
 func (r *recoveryRound) try(input string, args ...string) (string, error) {
 	r.t.Helper()
-	begun := time.Now()
-	if slices.Contains(args, "--wait") {
-		args = append(args, operationTimeout)
+	run := func() (string, error) {
+		out, err := runCLI(input, args...)
+		if r.online && awaitsCutover(out, err) {
+			return out, nil
+		}
+		return out, err
 	}
-	out, err := runCLI(input, args...)
+
+	begun := time.Now()
+	out, err := run()
 	succeeded := func(op model.Operation) bool {
 		return op.Kind == r.kind && op.Created.After(begun) && op.Phase == model.OpSucceeded
 	}
 	for pause := time.Second; err != nil && r.disturbed && pause < 10*time.Second; pause *= 2 {
 		r.logf("pgctl %s has failed after a fault: %s", args[0], lastLines(strings.TrimSpace(out), 2))
 		r.calm()
-		if slices.ContainsFunc(getJSON[[]model.Operation](r.t, "operations"), succeeded) {
+		if slices.ContainsFunc(getJSON[[]model.Operation](r.t, "operation", "list"), succeeded) {
 			return out, nil
 		}
 		time.Sleep(pause) // what has failed backs off, without showing in the status
-		out, err = runCLI(input, args...)
+		out, err = run()
 	}
 	return out, err
 }
@@ -307,13 +311,6 @@ func (r *recoveryRound) calm() {
 		}
 		return true, ""
 	})
-}
-
-// tryJSON is like getJSON, but makes one attempt, and may be called from any goroutine.
-func tryJSON[T any](args ...string) (result T, err error) {
-	out, _ := testbed.command(append(args, "-o", "json")...).Output() // an error does not decode
-	err = json.Unmarshal(out, &result)
-	return result, err
 }
 
 // openEnded is how pgctl described the recovery window before it knew its end.
@@ -450,7 +447,7 @@ func (r *recoveryRound) purge() {
 	r.ledger.connectTo("", true)
 	waitForHosts(r.t)
 	if r.t.Failed() {
-		for _, command := range []string{"status", "operations", "backup list " + r.name, "events " + r.name} {
+		for _, command := range []string{"status", "operation list", "backup list " + r.name, "events " + r.name} {
 			out, _ := runCLI("", strings.Fields(command)...) // an error is output too
 			r.t.Logf("pgctl %s\n%s", command, lastLines(out, 50))
 		}
@@ -459,7 +456,7 @@ func (r *recoveryRound) purge() {
 		left := r.glob("/*/pgdata*")
 		for _, c := range getJSON[api.Statuses](r.t, "status").Clusters {
 			if strings.HasPrefix(c.Name, r.name) {
-				out, _ := runCLI("", "delete", c.Name, "--confirm", c.Name, "--keep", "0", "--wait") // or it is repeated
+				out, _ := runCLI("", "delete", c.Name, "--confirm", c.Name, "--keep", "0") // or it is repeated
 				left = append(left, c.Name+": "+out)
 			}
 		}

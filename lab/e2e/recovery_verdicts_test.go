@@ -48,7 +48,7 @@ func (r *recoveryRound) expire() {
 	for range fewBackups {
 		r.mustWrite()
 		r.idleBackups()
-		pgctlStep("backup create NAME --wait")(r)
+		pgctlStep("backup create NAME")(r)
 		taken = append(taken, r.newestBackup().ID)
 	}
 	if r.disturbed { // a backup may have been repeated, or its expiry may have failed
@@ -68,7 +68,7 @@ func (r *recoveryRound) expire() {
 }
 
 func (r *recoveryRound) hasDrilled() bool {
-	return slices.ContainsFunc(getJSON[[]model.Operation](r.t, "operations"), func(op model.Operation) bool {
+	return slices.ContainsFunc(getJSON[[]model.Operation](r.t, "operation", "list"), func(op model.Operation) bool {
 		return op.Cluster == r.name && op.Kind == model.OpDrill
 	})
 }
@@ -95,7 +95,7 @@ func (r *recoveryRound) inTurn(args ...string) (out string, err error) {
 	r.t.Helper()
 	eventually(r.t, "no other operation is in the way", func() (bool, string) {
 		r.idleBackups()
-		out, err = runCLI("", slices.Concat([]string{"backup"}, args, []string{"--wait", operationTimeout})...)
+		out, err = runCLI("", slices.Concat([]string{"backup"}, args, []string{operationTimeout})...)
 		return err == nil || !strings.Contains(out, "cannot start the"), out
 	})
 	if err != nil {

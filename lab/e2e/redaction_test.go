@@ -20,11 +20,12 @@ func TestViewerSeesNoHiddenParameter(t *testing.T) {
 
 	viewer := createToken(t, "guest", "--role", "viewer", "--team", "acme")
 	eventually(t, "PostgreSQL logs the change", func() (bool, string) {
-		out := mustRun(t, "logs", "keyed", "--token", viewer)
+		out := mustRun(t, "logs", "keyed", "--token-file", viewer)
 		return strings.Contains(out, `parameter "ext.api_key" changed`), out
 	})
-	for _, command := range []string{"logs", "show", "status", "history", "events", "operations", "debug view"} {
-		args := append(strings.Fields(command), "keyed", "-o", "json", "--token", viewer)
+	commands := []string{"logs", "show", "status", "history", "events", "operation list", "system debug view"}
+	for _, command := range commands {
+		args := append(strings.Fields(command), "keyed", "-o", "json", "--token-file", viewer)
 		if out := mustRun(t, args...); strings.Contains(out, "canary") {
 			t.Errorf("pgctl %s shows the value to a viewer:\n%s", command, out)
 		}

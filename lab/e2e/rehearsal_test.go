@@ -26,24 +26,26 @@ func TestOnlineUpgradeIsRehearsed(t *testing.T) {
 		alter database app set array_nulls = off; alter database app set xmloption = document`)
 	raiseVersion(t, text, 16)
 	awaitMigration(t, s.name, "the rehearsal", func(m *model.Migration) bool { return m != nil && m.Rehearsal != nil })
-	awaitReady(t, s.name)
+	awaitReady(t, s.name, "upgrade", "cutover")
 	link := migrationOf(t, s.name).Link
 
 	const child = "app/public.child"
 	s.awaitProblem("migration-differs")
-	wantOutput(t, mustRun(t, "cutover", s.name, "--dry-run"), "expected pause", "--accept '"+child+"'")
-	wantOutput(t, mustFail(t, "", "cutover", s.name), child+" differs in its columns", "nothing is lost")
-	awaitReady(t, s.name)
+	wantOutput(t, mustRun(t, "upgrade", "cutover", s.name, "--dry-run"), "expected pause", "--accept '"+child+"'")
+	wantOutput(t, mustFail(t, "", "upgrade", "cutover", s.name, "--yes"),
+		child+" differs in its columns", "nothing is lost")
+	awaitReady(t, s.name, "upgrade", "cutover")
 	s.exec(admin, `comment on table customer is 'version 7'; alter table customer alter name set statistics 1000;
 		insert into document values (1, array[null], xmlparse(content 'a<b/>'))`)
 	if migrationOf(t, s.name).Link != link {
 		t.Error("the copy has started over")
 	}
-	if out := mustRun(t, "cutover", s.name, "--accept", child); strings.Contains(out, "public.document") {
+	out := mustRun(t, "upgrade", "cutover", s.name, "--accept", child, "--yes")
+	if strings.Contains(out, "public.document") {
 		t.Errorf("a table with a unique index was not replicated:\n%s", out)
 	}
 
-	mustRun(t, "major-upgrade", "discard", s.name, "--confirm", s.name)
+	mustRun(t, "upgrade", "discard", s.name, "--confirm", s.name, "--wait=false")
 	awaitMigration(t, s.name, "the upgrade ends", func(m *model.Migration) bool { return m == nil })
 	for query, want := range map[string]string{
 		majorVersion:                 "16",

@@ -73,8 +73,8 @@ func TestStandbysRejoin(t *testing.T) {
 	target := standbys[1]
 	killDaemon(t, absent.Host)
 	eventually(t, "the switchover", func() (bool, string) { // the daemon may have been the Raft leader
-		out, err := runCLI("", "switchover", cluster, "--to", target.Name)
-		return err == nil || strings.Contains(out, "already the primary"), out
+		out, err := runCLI("", "switchover", cluster, "--to", target.Name, "--yes", "--wait=false")
+		return err == nil, out
 	})
 	conn = connectAsAgent(t, cluster, absent.Name)
 	eventually(t, absent.Name+" receives timeline 3", func() (bool, string) {

@@ -13,7 +13,7 @@ const countBulk = "select count(*) from bulk"
 func (s *backupStory) freezeBulk() {
 	s.fillTable(dsn(s.t, s.name), 1)
 	execAt(s.t, s.superuser(s.name), "vacuum freeze analyze bulk", "checkpoint")
-	mustRun(s.t, "backup", "scrub", s.name, "--wait")
+	mustRun(s.t, "backup", "scrub", s.name)
 }
 
 // awaitRepairs waits until the cluster has n instances, none of them damaged, and then checks their disks and rows.
@@ -30,7 +30,7 @@ func (s *backupStory) awaitRepairs(n int) {
 	})
 
 	waitHealthy(s.t, s.name, n-1)
-	mustRun(s.t, "backup", "scrub", s.name, "--wait")
+	mustRun(s.t, "backup", "scrub", s.name)
 	for _, i := range readDetail(s.t, s.name).Instances {
 		waitForResult(s.t, instanceDSN(s.t, s.name, i.Host), countBulk, "1000")
 	}
@@ -48,11 +48,11 @@ func TestRebuildAvoidsKnownDamage(t *testing.T) {
 	killHost(t, lost.Host)
 	s.commitUpTo(10)
 	s.damagePage(primary)
-	mustRun(t, "backup", "scrub", s.name)
+	mustRun(t, "backup", "scrub", s.name, "--wait=false")
 	waitForOutput(t, []string{"backup", "list", s.name}, "bad: invalid checksum", "proven at ")
-	wantOutput(t, mustFail(t, "", "reinit", s.name, lost.Name), "the last intact data")
+	wantOutput(t, mustFail(t, "", "instance", "reinit", lost.Name, "--yes"), "the last intact data")
 
-	mustRun(t, "settings", "set", "replace_instances_after", "10s")
+	mustRun(t, "system", "setting", "set", "replace_instances_after", "10s")
 	waitForEvent(t, s.name, "was built from backup "+good.ID)
 	s.awaitRepairs(2)
 	waitForResult(t, dsn(t, s.name), countNumbers, "10 up to 10")
@@ -63,7 +63,7 @@ func TestLastIntactInstanceIsKept(t *testing.T) {
 	rareCase(t, "backup")
 
 	s := &backupStory{t: t, name: "kept"}
-	mustRun(t, "settings", "set", "replace_instances_after", "10s")
+	mustRun(t, "system", "setting", "set", "replace_instances_after", "10s")
 	apply(t, manifest(s.name, 2))
 	waitHealthy(t, s.name, 1)
 	s.freezeBulk()
@@ -91,18 +91,18 @@ func TestIntactStandbyOfDamagedPrimary(t *testing.T) {
 	s.freezeBulk()
 	primary, _ := primaryOf(t, s.name)
 	intact := standbysOf(t, s.name)[0]
-	mustRun(t, "pause", s.name)
+	mustRun(t, "cluster", "pause", s.name)
 	s.damagePage(primary)
-	mustFail(t, "", "backup", "scrub", s.name, "--wait")
+	mustFail(t, "", "backup", "scrub", s.name)
 
 	apply(t, manifest("copy", 1, "clone: {cluster: "+s.name+"}"))
 	waitForResult(t, dsn(t, "copy"), countBulk, "1000")
 
-	if out, err := runCLI(manifest(s.name, 1), "apply", "-f", "-", "--yes"); err != nil {
+	if out, err := runCLI(manifest(s.name, 1), "apply", "-f", "-", "--yes", "--wait=false"); err != nil {
 		t.Fatal(out)
 	}
 	waitForOutput(t, []string{"status", s.name}, intact.Name+" is kept on "+intact.Host)
-	mustRun(t, "resume", s.name)
+	mustRun(t, "cluster", "resume", s.name)
 	s.awaitRepairs(1)
 }
 
@@ -114,7 +114,7 @@ func TestAllInstancesDamaged(t *testing.T) {
 	s.freezeBulk()
 	good := s.backUp()
 	for n := range 2 {
-		mustRun(t, "switchover", s.name, "--wait")
+		mustRun(t, "switchover", s.name, "--yes")
 		waitHealthy(t, s.name, 1)
 		s.commitUpTo(10 + n)
 	}
@@ -128,7 +128,7 @@ func TestAllInstancesDamaged(t *testing.T) {
 	w := startWriter(t, s.name)
 	s.damagePage(s.name + "-0")
 	s.damagePage(s.name + "-1")
-	mustRun(t, "backup", "scrub", s.name)
+	mustRun(t, "backup", "scrub", s.name, "--wait=false")
 	waitForEvent(t, s.name, "was built from backup "+good.ID)
 	s.awaitRepairs(2)
 	waitForResult(t, dsn(t, s.name), countNumbers, "11 up to 11")
@@ -144,15 +144,15 @@ func TestDamagedSingleInstance(t *testing.T) {
 	good := s.backUp()
 	primary, host := primaryOf(t, s.name)
 	s.damagePage(primary)
-	mustRun(t, "backup", "scrub", s.name)
-	waitForOutput(t, []string{"status", s.name}, "pgctl move "+primary+" --to")
+	mustRun(t, "backup", "scrub", s.name, "--wait=false")
+	waitForOutput(t, []string{"status", s.name}, "pgctl instance move "+primary+" --to-host")
 	s.backUp() // has the damage
 
 	other := "dev-2"
 	if host == other {
 		other = "dev-3"
 	}
-	mustRun(t, "move", primary, "--to", other, "--yes", "--wait")
+	mustRun(t, "instance", "move", primary, "--to-host", other, "--yes")
 	waitForEvent(t, s.name, "was built from backup "+good.ID)
 	s.awaitRepairs(1)
 }
@@ -164,9 +164,9 @@ func TestRebuildDuringPendingUpgrade(t *testing.T) {
 	installForUpgrade(t, binOf(t, 17))
 	day := time.Now().UTC().AddDate(0, 0, 3).Format("Mon")
 	text := manifest(name, 2, "maintenanceWindows: ['"+day+":01:00-02:00']")
-	mustRun(t, "settings", "set", "replace_instances_after", "10s")
+	mustRun(t, "system", "setting", "set", "replace_instances_after", "10s")
 	apply(t, atVersion(text, 16))
-	if out, err := runCLI(atVersion(text, 17), "apply", "-f", "-", "--yes"); err != nil {
+	if out, err := runCLI(atVersion(text, 17), "apply", "-f", "-", "--yes", "--wait=false"); err != nil {
 		t.Fatal(out)
 	}
 	waitForEvent(t, name, "the rehearsal has passed")
@@ -174,6 +174,6 @@ func TestRebuildDuringPendingUpgrade(t *testing.T) {
 	lost := standbysOf(t, name)[0]
 	killHost(t, lost.Host)
 	waitForEvent(t, name, lost.Name+" has been replaced")
-	mustRun(t, "rollout", "start", name)
+	mustRun(t, "operation", "start", name, "--yes", "--wait=false")
 	waitForOperation(t, name, model.OpUpgrade, model.OpSucceeded, "PostgreSQL 17")
 }

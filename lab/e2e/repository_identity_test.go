@@ -35,7 +35,7 @@ func TestRepositoryIdentity(t *testing.T) {
 	wantOutput(t, mustFail(t, "", "doctor"), "is not the repository")
 
 	late := &backupStory{t: t, name: "late", version: s.version, backup: s.backup}
-	if out, err := runCLI(late.manifest(late.name, 1), "apply", "-f", "-", "--yes"); err != nil {
+	if out, err := runCLI(late.manifest(late.name, 1), "apply", "-f", "-", "--yes", "--wait=false"); err != nil {
 		t.Fatalf("apply: %v\n%s", err, out)
 	}
 	late.awaitProblem("backup-failed")

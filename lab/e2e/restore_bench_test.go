@@ -75,7 +75,7 @@ func medianSeconds(b *testing.B, what string, measure func() time.Duration) floa
 func timeBackup(b *testing.B, flags ...string) time.Duration {
 	syscall.Sync()
 	began := time.Now()
-	benchRun(b, testbed.command(append([]string{"backup", "create", "bench", "--wait"}, flags...)...))
+	benchRun(b, testbed.command(append([]string{"backup", "create", "bench"}, flags...)...))
 	return time.Since(began)
 }
 
@@ -91,7 +91,7 @@ func (t backupTool) timeDowntime(b *testing.B) time.Duration {
 	w = startWriterAt(b, dsn(b, "bench"))
 	waitForWrites(b, w)
 	began := time.Now()
-	benchRun(b, testbed.command("restore", "bench", "--to-time", point, "--confirm", "bench", "--wait"))
+	benchRun(b, testbed.command("restore", "bench", "--to-time", point, "--confirm", "bench"))
 	fmt.Printf("    the command took %.1f s\n", time.Since(began).Seconds())
 	waitForWrites(b, w)
 	gap := w.Stop().LongestGap

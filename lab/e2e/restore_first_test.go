@@ -57,7 +57,7 @@ func (s *backupStory) startHeldRestore(s3 *faultyS3, args ...string) {
 		}
 		s3.service.ServeHTTP(w, r)
 	})
-	mustRun(s.t, append([]string{"restore", s.name, "--confirm", s.name}, args...)...)
+	mustRun(s.t, append([]string{"restore", s.name, "--confirm", s.name, "--wait=false"}, args...)...)
 	eventually(s.t, "the restore reads the backup", func() (bool, string) { return held.Load(), "it has not begun" })
 }
 
@@ -79,7 +79,7 @@ func TestClusterServesDuringRestoreInPlace(t *testing.T) {
 	s.insertUpTo(target, 100)
 	point := s.query(target, "clock_timestamp()")
 	s.insertUpTo(target, 150)
-	mustRun(t, "switchover", s.name, "--wait")
+	mustRun(t, "switchover", s.name, "--yes")
 	waitHealthy(t, s.name, 2)
 
 	started := s.query(target, "pg_postmaster_start_time()")
@@ -101,13 +101,13 @@ func TestClusterServesDuringRestoreInPlace(t *testing.T) {
 	s.checkStandbysNeededNoCopy(2)
 
 	s.insertUpTo(target, 110)
-	mustRun(t, "backup", "scrub", s.name, "--wait")
-	mustRun(t, "switchover", s.name, "--wait")
+	mustRun(t, "backup", "scrub", s.name)
+	mustRun(t, "switchover", s.name, "--yes")
 	waitForResult(t, target, countNumbers, "110 up to 110")
 
-	mustRun(t, "restore", s.name, "--to-time", meanwhile, "--as", "meanwhile", "--wait")
+	mustRun(t, "clone", s.name, "meanwhile", "--to-time", meanwhile)
 	waitForResult(t, dsn(t, "meanwhile"), countNumbers, "170 up to 170")
-	s.mustRestoreInPlace("--undo")
+	s.mustRestoreInPlace("--revert")
 	checkNoDataLoss(t, w)
 }
 
@@ -124,7 +124,7 @@ func newTightStory(t *testing.T, instances int, dataCenters string) (s *backupSt
 	target := dsn(t, s.name)
 	execAt(t, target, "create table item (n int) with (fillfactor = 10)",
 		"insert into item select generate_series(1, 500000)", "vacuum freeze analyze item")
-	mustRun(t, "backup", "create", s.name, "--wait")
+	mustRun(t, "backup", "create", s.name)
 	s.insertUpTo(target, 100)
 	point = s.query(target, "clock_timestamp()")
 	s.insertUpTo(target, 150)
@@ -169,7 +169,7 @@ func TestRestoreInPlaceWithoutRoom(t *testing.T) {
 	waitForResult(t, target, "select count(*) from item", "500000")
 	s.insertUpTo(target, 110)
 
-	s.mustRestoreInPlace("--undo")
+	s.mustRestoreInPlace("--revert")
 	checkNoDataLoss(t, w)
 	kept, _ := filepath.Glob(testbed.dir + "/*/data/instances/tight-?/*.replaced")
 	for _, dir := range kept {
@@ -196,7 +196,7 @@ func TestRestoreInPlaceWithoutStandby(t *testing.T) {
 	s.insertUpTo(target, 110)
 	mustRun(t, "dev", "start", host)
 	waitHealthy(t, s.name, 1)
-	mustRun(t, "switchover", s.name, "--wait")
+	mustRun(t, "switchover", s.name, "--yes")
 	waitForResult(t, target, countNumbers, "110 up to 110")
 }
 
@@ -212,7 +212,7 @@ func TestRestoreInPlaceLosesBuildOfPrimary(t *testing.T) {
 	primary, _ := primaryOf(t, s.name)
 	standby := standbysOf(t, s.name)[0].Host
 
-	mustRun(t, "restore", s.name, "--to-time", point, "--confirm", s.name)
+	mustRun(t, "restore", s.name, "--to-time", point, "--confirm", s.name, "--wait=false")
 	killDaemon(t, standby)
 	eventually(t, "only the standby's build is missing", func() (bool, string) {
 		step := lastOperation(t, s.name, model.OpRestore).Step

@@ -24,12 +24,12 @@ func TestSnapshotRestore(t *testing.T) {
 	w := startWriter(t, "kept")
 	loneWriter := startWriter(t, "lone")
 	file := filepath.Join(t.TempDir(), "state")
-	mustRun(t, "snapshot", "save", file)
+	mustRun(t, "system", "raft", "save", file)
 
 	apply(t, withPostgres(t, manifest("kept", 2), "parameters: {work_mem: 9MB}"))
 	apply(t, manifest("late", 1, "pgctl: {placement: {dataCenters: [b]}}"))
 	late := getJSON[api.ClusterDetail](t, "show", "late").Instances[0]
-	mustRun(t, "snapshot", "restore", file, "--yes")
+	mustRun(t, "system", "raft", "restore", file, "--yes")
 	waitForWrites(t, w)
 	waitHealthy(t, "kept", 1)
 	waitForSetting(t, "kept", "work_mem", "4MB")
@@ -41,7 +41,8 @@ func TestSnapshotRestore(t *testing.T) {
 		t.Errorf("the data of a cluster missing from the snapshot was removed from %s", dir)
 	}
 	again := manifest("late", 1, "pgctl: {placement: {dataCenters: [b]}}")
-	if out, err := runCLI(again, "apply", "-f", "-", "--yes"); err != nil { // would create an empty cluster
+	// This would create an empty cluster.
+	if out, err := runCLI(again, "apply", "-f", "-", "--yes", "--wait=false"); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	waitForEvent(t, "late", "is not in the store", "take a dump")
@@ -55,11 +56,11 @@ func TestSnapshotRestore(t *testing.T) {
 	waitForWrites(t, loneWriter)
 	checkNoDataLoss(t, loneWriter)
 
-	mustRun(t, "snapshot", "save", file)
-	mustRun(t, "switchover", "kept", "--wait")
+	mustRun(t, "system", "raft", "save", file)
+	mustRun(t, "switchover", "kept", "--yes")
 	waitForWrites(t, w)
 	current, _ := primaryOf(t, "kept")
-	mustRun(t, "snapshot", "restore", file, "--yes")
+	mustRun(t, "system", "raft", "restore", file, "--yes")
 	waitForEvent(t, "kept", "standbys confirmed that "+current+" is the primary")
 	promoteManually(t, "lone", "lone-0")
 	promoteManually(t, "late", "late-0")
@@ -99,7 +100,7 @@ func promoteManually(t *testing.T, cluster, instance string) {
 	var out string
 	var err error
 	eventually(t, "the instances of "+cluster+" have found the end of their WAL", func() (bool, string) {
-		out, err = runCLI("", "failover", cluster, "--to", instance, "--wait", "--timeout", waitTimeout.String())
+		out, err = runCLI("", "failover", cluster, "--to", instance, "--timeout", waitTimeout.String(), "--yes")
 		return err == nil || !strings.Contains(out, "WAL position of"), out
 	})
 	if err != nil {
@@ -121,7 +122,7 @@ func TestAgentHost(t *testing.T) {
 	w := startWriter(t, "edge")
 	for _, i := range getJSON[api.ClusterDetail](t, "show", "edge").Instances {
 		if current, _ := primaryOf(t, "edge"); i.Host == "dev-4" && i.Name != current {
-			mustRun(t, "switchover", "edge", "--to", i.Name, "--wait")
+			mustRun(t, "switchover", "edge", "--to", i.Name, "--yes")
 		}
 	}
 	eventually(t, "the agent serves status", func() (bool, string) {

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// BenchmarkPredictedRestoreTime compares the prediction in the status with the time of pgctl restore --as --wait, for
+// BenchmarkPredictedRestoreTime compares the prediction in the status with the time of pgctl clone, for
 // SIZE_MB of data (default 800). No drill has replayed the WAL of a restore that it predicts, and the last kind
 // of WAL is new to them. Run it with -benchtime 1x.
 func BenchmarkPredictedRestoreTime(b *testing.B) {
@@ -29,7 +29,7 @@ func BenchmarkPredictedRestoreTime(b *testing.B) {
 		syscall.Sync()
 	}
 	drill := func() {
-		benchRun(b, testbed.command("backup", "verify", "bench", "--wait"))
+		benchRun(b, testbed.command("backup", "verify", "bench"))
 		fmt.Printf("  drills have measured %+v\n", readBackups(b, "bench").Timing)
 	}
 
@@ -61,7 +61,7 @@ func compareRestoreTime(b *testing.B, name string) {
 	syscall.Sync()
 	predicted := readStatus(b, "bench").RestoreTime
 	began := time.Now()
-	benchRun(b, testbed.command("restore", "bench", "--as", name, "--wait"))
+	benchRun(b, testbed.command("clone", "bench", name))
 	took := time.Since(began).Seconds()
 
 	fmt.Printf("%s: took %.1f s; predicted %.1f s, of which %.1f s for WAL (measured: %t)\n",

@@ -20,7 +20,7 @@ func TestRestoreTimeIsKept(t *testing.T) {
 	declare("")
 	first := s.waitIdle(s.name, 1).Backups[0]
 	early := s.commitUpTo(100)
-	for _, command := range []string{"status goal", "restore goal --dry-run", "restore goal --as copy --dry-run"} {
+	for _, command := range []string{"status goal", "restore goal --dry-run", "clone goal copy --dry-run"} {
 		out, _ := runCLI("", strings.Fields(command)...)
 		if !containsAll(out, []string{"takes about ", "(not measured yet)"}) {
 			t.Errorf("pgctl %s lacks the prediction:\n%s", command, out)
@@ -47,11 +47,11 @@ func TestRestoreTimeIsKept(t *testing.T) {
 		t.Errorf("the metrics lack the restore time:\n%s", metrics)
 	}
 
-	if out := mustRun(t, "restore", s.name, "--as", "latest", "--wait"); strings.Contains(out, first.ID) {
+	if out := mustRun(t, "clone", s.name, "latest"); strings.Contains(out, first.ID) {
 		t.Errorf("the restore has not used the extra backup:\n%s", out)
 	}
 	waitForResult(t, dsn(t, "latest"), countNumbers, "200 up to 200")
-	mustRun(t, "restore", s.name, "--as", "early", "--to-time", early.Format(time.RFC3339Nano), "--wait")
+	mustRun(t, "clone", s.name, "early", "--to-time", early.Format(time.RFC3339Nano))
 	waitForResult(t, dsn(t, "early"), countNumbers, "100 up to 100")
 }
 
@@ -72,8 +72,8 @@ func TestMonthlyAndYearlyBackups(t *testing.T) {
 
 	for _, rows := range []int{200, 300} {
 		s.commitUpTo(rows)
-		mustRun(t, "backup", "create", s.name, "--wait")
-		mustRun(t, "backup", "create", s.name, "--second", "--wait")
+		mustRun(t, "backup", "create", s.name)
+		mustRun(t, "backup", "create", s.name, "--second")
 	}
 	list := mustRun(t, "backup", "list", s.name)
 	for rule, id := range map[string]string{
@@ -82,7 +82,7 @@ func TestMonthlyAndYearlyBackups(t *testing.T) {
 		if !strings.Contains(list, "only by its ID ("+rule+", until ") {
 			t.Errorf("the list lacks the %s backup:\n%s", rule, list)
 		}
-		mustRun(t, "restore", s.name, "--backup", id, "--as", rule, "--wait")
+		mustRun(t, "clone", s.name, rule, "--backup", id)
 		waitForResult(t, dsn(t, rule), countNumbers, "100 up to 100")
 	}
 	waitHealthy(t, s.name, 0)

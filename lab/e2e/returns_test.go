@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"net"
 	"slices"
@@ -12,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/output"
 	"github.com/pgctl/pgctl/internal/gittest"
 	"github.com/pgctl/pgctl/lab/browser"
 )
@@ -33,7 +33,8 @@ func TestClientsReturn(t *testing.T) {
 	// A standby's reader is not awaited. While its record travels to the primary's host, that of the writers travels back.
 	openApplication(t, towardsStandby(t, target), "yearly", 5)
 	awaitConnected(t, name, writers+", yearly standby 127.9.0.5")
-	wantOutput(t, mustFail(t, "", "clients", name, "--token", createToken(t, "other", "--team", "other")), "no cluster")
+	wantOutput(t, mustFail(t, "", "client", "list", name, "--token-file", createToken(t, "other", "--team", "other")),
+		"no cluster")
 	token := createToken(t, "scraper", "--team", "acme")
 
 	_, lost := primaryOf(t, name)
@@ -41,7 +42,7 @@ func TestClientsReturn(t *testing.T) {
 	openApplication(t, target, "web", 1)
 	openApplication(t, target, "billing", 4)
 	awaitReturns(t, name, "<b>mailer missing, billing returned, web returned")
-	out := mustRun(t, "clients", name)
+	out := mustRun(t, "client", "list", name)
 	t.Log(out)
 	wantOutput(t, out, "NOT RETURNED", "returned after", "short ones can be missed")
 
@@ -53,8 +54,8 @@ func TestClientsReturn(t *testing.T) {
 	narrow := manifest(name, 3, `patroni: {pg_hba: ["host all all 127.9.0.3/32 reject", "hostssl all all all md5"]}`)
 	wantOutput(t, mustFail(t, narrow, "diff", "-f", "-"), "because pg_hba refuses them: "+mailer)
 	wantOutput(t, mustFail(t, "", "delete", name), "because the cluster is removed", `"web" as app`)
-	wantOutput(t, mustFail(t, "", "drop", "role", name, "app"), "because the role is removed", `"web" as app`)
-	if out := mustFail(t, "", "drop", "database", name, "unused"); strings.Contains(out, "lose access") {
+	wantOutput(t, mustFail(t, "", "role", "drop", name, "app"), "because the role is removed", `"web" as app`)
+	if out := mustRun(t, "database", "drop", name, "unused"); strings.Contains(out, "lose access") {
 		t.Errorf("the clients of another database are named: %s", out)
 	}
 
@@ -100,7 +101,7 @@ func TestClientsThroughTwoFailovers(t *testing.T) {
 
 	mustRun(t, "dev", "start", lost)
 	waitHealthy(t, pooled, 2)
-	mustRun(t, "switchover", pooled, "--wait")
+	mustRun(t, "switchover", pooled, "--yes")
 	awaitReturns(t, pooled, "billing missing, mailer missing, web kept")
 	openApplication(t, target, "billing", 2)
 	awaitReturns(t, pooled, outcome)
@@ -115,7 +116,7 @@ func TestClientsThroughTwoFailovers(t *testing.T) {
 	waitHealthy(t, pooled, 2)
 	awaitReturns(t, pooled, outcome)
 	awaitConnected(t, pooled, "billing primary 127.9.0.2, web pooler 127.9.0.1")
-	wantOutput(t, mustRun(t, "clients", pooled), "reports")
+	wantOutput(t, mustRun(t, "client", "list", pooled), "reports")
 	if events := mustRun(t, "events", pooled); strings.Count(events, announcement) != 1 {
 		t.Errorf("want one announcement:\n%s", events)
 	}
@@ -132,7 +133,7 @@ func TestLockoutFromGit(t *testing.T) {
 
 	repository := gittest.New(t)
 	repository.Push(map[string]string{"shop.yaml": strings.Replace(manifest(name, 1), "app: []", "app: [nologin]", 1)})
-	add := []string{"sync", "add", "infra", repository.Bare, "--team=acme", "--take-over"}
+	add := []string{"manifest", "git", "add", "infra", repository.Bare, "--team=acme", "--take-over"}
 	const warning = `because their role becomes NOLOGIN: "web"`
 	out, _ := runCLI("", append(add, "--dry-run")...) // its status tells of the difference
 	wantOutput(t, out, warning)
@@ -198,10 +199,10 @@ func awaitReturns(t *testing.T, cluster, want string) {
 
 func awaitClientList(t *testing.T, cluster, want string, items func(api.Clients) []string) {
 	t.Helper()
-	eventually(t, "pgctl clients shows "+want, func() (bool, string) {
+	eventually(t, "pgctl client list shows "+want, func() (bool, string) {
 		var out api.Clients
-		text, err := runCLI("", "clients", cluster, "-o", "json")
-		if err != nil || json.Unmarshal([]byte(text), &out) != nil {
+		text, err := runCLI("", "client", "list", cluster, "-o", "json")
+		if err != nil || output.Unmarshal([]byte(text), &out) != nil {
 			return false, text
 		}
 		return strings.Join(slices.Sorted(slices.Values(items(out))), ", ") == want, text

@@ -25,7 +25,7 @@ func TestOperatorManifestsAndUserSQL(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	out := mustRun(t, "apply", "-f", dir, "--wait", "--timeout", waitTimeout.String())
+	out := mustRun(t, "apply", "-f", dir, "--timeout", waitTimeout.String())
 	if want := []string{
 		"namespace.yaml contains no object", "raised from 12 to 20", "locale: C.UTF-8", "allowedSourceRanges: none",
 	}; !containsAll(out, want) {
@@ -53,8 +53,9 @@ func checkSlowSubscriber(t *testing.T) {
 		return strings.TrimSpace(mustRun(t, args...))
 	}
 	const table = "CREATE TABLE item (n int PRIMARY KEY, note text)"
-	publisher := strings.TrimSpace(mustRun(t, "dsn", "quay", "--keywords", "--bulk", "-U", "postgres", "-d", "postgres"))
-	publisher += " password=" + strings.TrimSpace(mustRun(t, "password", "quay", "postgres"))
+	keywords := mustRun(t, "dsn", "quay", "--format", "keywords", "--bulk", "-U", "postgres", "-d", "postgres")
+	publisher := strings.TrimSpace(keywords)
+	publisher += " password=" + strings.TrimSpace(mustRun(t, "role", "password", "quay", "postgres"))
 	sql("quay", table, "CREATE PUBLICATION feed FOR TABLE item")
 	sql("buoy", table,
 		"CREATE FUNCTION busy() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(7); RETURN new; END'",
@@ -88,7 +89,7 @@ func checkReplicationTimeouts(t *testing.T) {
 func checkRestoredRoles(t *testing.T, source string) {
 	dump := exec.CommandContext(t.Context(), "pg_dumpall", "--roles-only", "-l", "postgres",
 		"-d", strings.TrimSpace(mustRun(t, "dsn", "buoy", "--bulk")))
-	dump.Env = append(os.Environ(), "PGPASSWORD="+strings.TrimSpace(mustRun(t, "password", "buoy", "postgres")))
+	dump.Env = append(os.Environ(), "PGPASSWORD="+strings.TrimSpace(mustRun(t, "role", "password", "buoy", "postgres")))
 	roles, err := dump.Output()
 	if err != nil || !strings.Contains(string(roles), "ALTER ROLE pgctl_replication") {
 		t.Fatalf("pg_dumpall: %v\n%s", err, roles)
@@ -98,7 +99,7 @@ func checkRestoredRoles(t *testing.T, source string) {
 		t.Fatalf("restore: %v\n%s", err, out)
 	}
 	before := epochOf(t, "quay")
-	mustRun(t, "switchover", "quay", "--wait", "--timeout", waitTimeout.String())
+	mustRun(t, "switchover", "quay", "--timeout", waitTimeout.String(), "--yes")
 	waitHealthy(t, "quay", 2)
 	if after := epochOf(t, "quay"); after != before+1 {
 		t.Errorf("the switchover went from epoch %d to %d", before, after)

@@ -72,9 +72,9 @@ func TestJobsYieldToClients(t *testing.T) {
 	moment := s.commitUpTo(20).Format(time.RFC3339Nano)
 
 	defer insertUntilStopped(t, dsn(t, s.name))()
-	wantOutput(t, mustFail(t, "", "backup", "verify", s.name, "--wait"), jobStopped)
-	wantOutput(t, mustFail(t, "", "restore", s.name, "--database", "app", "--to-time", moment, "--wait"), jobStopped)
-	mustRun(t, "restore", s.name, "--as", "copy")
+	wantOutput(t, mustFail(t, "", "backup", "verify", s.name), jobStopped)
+	wantOutput(t, mustFail(t, "", "undo", s.name, "--database", "app", "--to-time", moment), jobStopped)
+	mustRun(t, "clone", s.name, "copy", "--wait=false")
 	waitForEvent(t, "copy", jobStopped)
 	if n := instanceFiles(t, s.name, "*/*/pgdata") + instanceFiles(t, "copy", "*/pgdata.new"); n > 0 {
 		t.Errorf("%d jobs have left their files", n)
@@ -109,7 +109,7 @@ func TestDrillReplaysMoreWALThanItHasRoomFor(t *testing.T) {
 	}
 
 	defer insertUntilStopped(t, dsn(t, s.name))()
-	mustRun(t, "backup", "verify", s.name, "--wait")
+	mustRun(t, "backup", "verify", s.name)
 }
 
 func TestDrillMovesToHostWithRoom(t *testing.T) {
@@ -122,14 +122,14 @@ func TestDrillMovesToHostWithRoom(t *testing.T) {
 	apply(t, tightManifest(s.name, 2, "a, b", archiveDir(t)))
 	s.waitIdle(s.name, 1)
 	if _, host := primaryOf(t, s.name); host == "dev-2" {
-		mustRun(t, "switchover", s.name, "--wait")
+		mustRun(t, "switchover", s.name, "--yes")
 	}
 	waitHealthy(t, s.name, 1)
 	if err := occupy(filepath.Join(dir, "filler"), 75<<20); err != nil {
 		t.Fatal(err)
 	}
 
-	mustRun(t, "backup", "verify", s.name, "--wait")
+	mustRun(t, "backup", "verify", s.name)
 	waitForEvent(t, s.name, "moves to another instance", noSpace)
 	primary, _ := primaryOf(t, s.name)
 	if op := lastOperation(t, s.name, model.OpDrill); op.Instance != primary {
@@ -153,7 +153,7 @@ func TestRestoreAndRepairCountReflinks(t *testing.T) {
 	s.backUp()
 	moment := s.commitUpTo(10)
 	s.exec(dsn(t, s.name), "delete from item where n < 100")
-	wantOutput(t, mustFail(t, "", "backup", "verify", s.name, "--wait"), noSpace)
+	wantOutput(t, mustFail(t, "", "backup", "verify", s.name), noSpace)
 
 	s.mustRestoreInPlace("--to-time", moment.Format(time.RFC3339Nano))
 	s.expect(s.name, "select count(*) from item", "500000")
@@ -162,7 +162,7 @@ func TestRestoreAndRepairCountReflinks(t *testing.T) {
 	waitHealthy(t, s.name, 1)
 	damaged, _ := primaryOf(t, s.name)
 	s.damagePage(damaged)
-	_, _ = runCLI("", "backup", "scrub", s.name) // the repair may already have begun
+	_, _ = runCLI("", "backup", "scrub", s.name, "--wait=false") // the repair may already have begun
 	eventually(t, "the instance is repaired", func() (bool, string) {
 		return instanceFiles(t, s.name, "*.diverged-*/pgdata") == 1, toJSON(readStatus(t, s.name))
 	})

@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"encoding/json"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -11,6 +10,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/output"
 	"github.com/pgctl/pgctl/backup/repository"
 	"github.com/pgctl/pgctl/model"
 )
@@ -20,7 +20,7 @@ func awaitInstallation(t *testing.T, health api.Level, want string) {
 	eventually(t, "the installation is "+string(health)+" with "+want, func() (bool, string) {
 		var all api.Statuses
 		out, err := testbed.command("status", "-o", "json").Output()
-		if json.Unmarshal(out, &all) != nil || all.Installation == nil {
+		if output.Unmarshal(out, &all) != nil || all.Installation == nil {
 			return false, string(out)
 		}
 		text := toJSON(all.Installation)
@@ -39,9 +39,10 @@ func TestBackupKitAndSnapshotStatus(t *testing.T) {
 	kit := filepath.Join(dir, "kit")
 	writeAgeKey(t, key)
 	setting := toJSON(model.Repository{URL: snapshots, EncryptionSecret: "state-key"})
-	wantOutput(t, mustFail(t, "", "settings", "set", "snapshot_repository", setting), "installation does not exist")
+	wantOutput(t, mustFail(t, "", "system", "setting", "set", "snapshot_repository", setting),
+		"installation does not exist")
 	mustRun(t, "secret", "set", "state-key", "--installation", "--from-file", "AGE_SECRET_KEY="+key)
-	mustRun(t, "settings", "set", "snapshot_repository", setting)
+	mustRun(t, "system", "setting", "set", "snapshot_repository", setting)
 	apply(t, manifest("unsaved", 0))
 	awaitInstallation(t, api.LevelDegraded, "snapshots of the installation are failing")
 	wantOutput(t, mustRun(t, "backup", "list"), "none yet in "+snapshots)
@@ -54,10 +55,10 @@ func TestBackupKitAndSnapshotStatus(t *testing.T) {
 	awaitInstallation(t, api.LevelHealthy, "no recovery kit")
 	wantOutput(t, mustRun(t, "backup", "list"), "the newest in "+snapshots)
 	safe, _ := age.GenerateX25519Identity()
-	if out := mustRun(t, "backup", "kit", kit, "--recipient", safe.Recipient().String()); strings.Contains(out, "AGE-") {
-		t.Errorf("backup kit prints a key: %s", out)
+	if out := mustRun(t, "system", "kit", kit, "--recipient", safe.Recipient().String()); strings.Contains(out, "AGE-") {
+		t.Errorf("system kit prints a key: %s", out)
 	}
-	wantOutput(t, mustFail(t, "", "backup", "kit", kit, "--recipient", safe.Recipient().String()), "exists")
+	wantOutput(t, mustFail(t, "", "system", "kit", kit, "--recipient", safe.Recipient().String()), "exists")
 	wantOutput(t, mustRun(t, "events", "--audit"), "GET /kit")
 	awaitInstallation(t, api.LevelHealthy, `"problems":[]}`)
 	content, err := repository.ReadKit(kit, safe.String(), nil)
@@ -79,7 +80,7 @@ func TestBackupKitAndSnapshotStatus(t *testing.T) {
 	wantOutput(t, mustFail(t, "", change...), "the snapshots of the installation")
 	mustRun(t, append(change, "--confirm", "state-key")...)
 	awaitInstallation(t, api.LevelDegraded, "it lacks the key of the snapshots")
-	mustRun(t, "backup", "kit", kit+"2", "--recipient", safe.Recipient().String())
+	mustRun(t, "system", "kit", kit+"2", "--recipient", safe.Recipient().String())
 	awaitInstallation(t, api.LevelHealthy, `"problems":[]}`)
 }
 
@@ -107,13 +108,13 @@ func TestBackupKeyChanges(t *testing.T) {
 	expect("not an age identity", "oops")
 	expect("", next.String()+"\n"+old.String())
 	eventually(t, "the old key can be removed", func() (bool, string) {
-		mustRun(t, "backup", "create", "vault", "--wait")
+		mustRun(t, "backup", "create", "vault")
 		out, err := set(next.String())
 		return err == nil, out
 	})
-	mustRun(t, "backup", "verify", "vault", "--wait")
+	mustRun(t, "backup", "verify", "vault")
 
 	expect("", old.String(), "--confirm", "vault-key")
-	mustRun(t, "backup", "create", "vault", "--wait")
-	mustRun(t, "backup", "verify", "vault", "--wait")
+	mustRun(t, "backup", "create", "vault")
+	mustRun(t, "backup", "verify", "vault")
 }

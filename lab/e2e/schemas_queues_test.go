@@ -75,17 +75,17 @@ func TestOnlineUpgradeUnderJobQueues(t *testing.T) {
 	awaitJobs(t, app)
 
 	raiseVersion(t, text, 18)
-	awaitReady(t, name)
+	awaitReady(t, name, "upgrade", "cutover")
 	awaitJobs(t, app)
 	if migrationOf(t, name).Copies > 1 {
 		t.Errorf("the copy has started over: %s", mustRun(t, "events", name))
 	}
-	t.Log(mustRun(t, "cutover", name))
+	t.Log(mustRun(t, "upgrade", "cutover", name, "--yes"))
 	waitForResult(t, app, majorVersion, "18")
 	awaitJobs(t, app)
 
-	awaitReady(t, name, "--back")
-	t.Log(mustRun(t, "major-upgrade", "rollback", name, "--confirm", name, "--wait"))
+	awaitReady(t, name, "upgrade", "rollback")
+	t.Log(mustRun(t, "upgrade", "rollback", name, "--confirm", name))
 	waitForResult(t, app, majorVersion, "15")
 	awaitJobs(t, app)
 

@@ -128,8 +128,8 @@ func (s *realStory) runProgram(d realDatabase) {
 		"--host", server.Host, "--port", strconv.Itoa(int(server.Port)), "--username", server.User))
 }
 
-// turn changes the databases, cuts over with flags, and checks that they are the same at the side that next returns.
-func (s *realStory) turn(next func() string, flags ...string) {
+// turn changes the databases, cuts over with command, and checks that they are the same at the side that next returns.
+func (s *realStory) turn(next func() string, command ...string) {
 	s.t.Helper()
 	s.work()
 	before := map[string]databaseImage{}
@@ -137,17 +137,17 @@ func (s *realStory) turn(next func() string, flags ...string) {
 		before[d.name] = readImage(s.t, s.in(d))
 	}
 
-	awaitReady(s.t, s.name, flags...)
+	awaitReady(s.t, s.name, command...)
 	if m := migrationOf(s.t, s.name); m.Copies > 1 {
 		s.t.Errorf("the copy has started over: %s", mustRun(s.t, "events", s.name))
 	}
-	plan := mustRun(s.t, append([]string{"cutover", s.name}, flags...)...)
+	plan := mustRun(s.t, append(command, s.name, "--yes")...)
 	s.serving = next()
 
 	for _, d := range s.databases {
 		waitForResult(s.t, s.in(d), "current_setting('transaction_read_only')", "off")
-		before[d.name].expect(s.t, fmt.Sprint(d.name, " after cutover ", flags), readImage(s.t, s.in(d)), d.volatile)
-		if d.xids != "" && slices.Contains(flags, "--back") {
+		before[d.name].expect(s.t, fmt.Sprint(d.name, " after ", command), readImage(s.t, s.in(d)), d.volatile)
+		if d.xids != "" && slices.Contains(command, "rollback") {
 			wantOutput(s.t, plan, d.xids)
 		} else {
 			s.workIn(d)
@@ -158,16 +158,16 @@ func (s *realStory) turn(next func() string, flags ...string) {
 func (s *realStory) importFrom(old *pgtest.Server, major int) {
 	s.t.Helper()
 	from := fmt.Sprint("postgres://postgres@127.0.0.1:", old.Port)
-	mustImportLogically(s.t, s.name, from, "--instances=1", "--version="+strconv.Itoa(major))
+	mustImportLogically(s.t, s.name, from, "--instances=1", "--postgres-version="+strconv.Itoa(major))
 }
 
 func (s *realStory) importAndReturn(from, to int) {
 	old := s.startOutside(from)
 	s.importFrom(old, to)
-	s.turn(s.cluster, "--reverse")
-	s.turn(old.DSN, "--back")
+	s.turn(s.cluster, "migration", "cutover", "--reverse")
+	s.turn(old.DSN, "migration", "rollback")
 
-	mustRun(s.t, "import", s.name, "--abort", "--yes")
+	mustRun(s.t, "migration", "abort", s.name, "--confirm", s.name)
 	for _, d := range s.databases {
 		waitForResult(s.t, s.in(d), countLeftovers, "0")
 	}
@@ -177,11 +177,11 @@ const onlineMethod = "upgrade: {method: logical}"
 
 func (s *realStory) upgradeAndRollBack(from, to int) {
 	raiseVersion(s.t, s.startCluster(from, onlineMethod), to)
-	awaitReady(s.t, s.name)
+	awaitReady(s.t, s.name, "upgrade", "cutover")
 
-	s.turn(s.cluster)
+	s.turn(s.cluster, "upgrade", "cutover")
 	waitForResult(s.t, s.serving, majorVersion, strconv.Itoa(to))
-	s.turn(s.cluster, "--back")
+	s.turn(s.cluster, "upgrade", "rollback", "--confirm", s.name)
 	waitForResult(s.t, s.serving, majorVersion, strconv.Itoa(from))
 }
 
@@ -192,12 +192,12 @@ func (s *realStory) dropTable(d realDatabase) []string {
 	execAt(s.t, s.in(d), "select setval(oid, pg_sequence_last_value(oid)) from pg_class where relkind = 'S'")
 	execAt(s.t, s.in(d), "drop table "+d.table+" cascade")
 	change := findChange(s.t, s.name, api.DropTable, "public."+d.table)
-	return []string{"restore", s.name, "--before", change.ID, "--database", d.name, "--wait"}
+	return []string{"undo", s.name, change.ID, "--database", d.name}
 }
 
 func (s *realStory) startWithBackup(major int) {
 	s.startCluster(major, "backup: {repository: "+archiveDir(s.t)+", schedule: "+distantSchedule+"}")
-	mustRun(s.t, "backup", "create", s.name, "--wait")
+	mustRun(s.t, "backup", "create", s.name)
 	s.work()
 }
 
@@ -309,9 +309,9 @@ func TestIncompatibleExtensionIsRefusedBeforeTheCopy(t *testing.T) {
 	text := atVersion(s.startCluster(15, onlineMethod), 17)
 	execAt(t, s.serving, "create table early as select 1 n") // in app, which is copied first
 
-	out := mustFail(t, text, "apply", "-f", "-", "--yes", "--wait", "--timeout", waitTimeout.String())
+	out := mustFail(t, text, "apply", "-f", "-", "--yes", "--timeout", waitTimeout.String())
 	wantOutput(t, out, "pg_partman", "from version 4.7.2 to 5.2.4", "public.part_config")
-	wantOutput(t, mustFail(t, "", "cutover", s.name, "--dry-run"), "pg_partman")
+	wantOutput(t, mustFail(t, "", "upgrade", "cutover", s.name, "--dry-run"), "pg_partman")
 	waitForResult(t, s.superuser(model.FollowerOf(s.name)), "to_regclass('early') is null", "true")
 	s.work()
 }
@@ -326,14 +326,14 @@ func TestImportedClusterCanBeRestoredAndUpgraded(t *testing.T) {
 	}
 	s := newRealStory(t, shop)
 	s.importFrom(s.startOutside(15), 16)
-	s.turn(s.cluster)
+	s.turn(s.cluster, "migration", "cutover")
 	awaitMigration(t, s.name, "the import ends", func(m *model.Migration) bool { return m == nil })
 	waitForResult(t, s.in(shop), countLeftovers, "0")
 
 	backup := "    backup: {repository: " + archiveDir(t) + "}\n"
-	text := strings.Replace(mustRun(t, "export"), "  pgctl:\n", "  pgctl:\n"+backup, 1)
+	text := strings.Replace(mustRun(t, "manifest", "export"), "  pgctl:\n", "  pgctl:\n"+backup, 1)
 	apply(t, text)
-	mustRun(t, "backup", "create", s.name, "--wait")
+	mustRun(t, "backup", "create", s.name)
 	before := readImage(t, s.in(shop))
 	mustRun(t, s.dropTable(shop)...)
 

@@ -68,17 +68,17 @@ func TestSecondRepositoryTakesOver(t *testing.T) {
 		t.Errorf("while the first repository hangs: %s", toJSON(status))
 	}
 	s.commitUpTo(40)
-	wantOutput(t, mustRun(t, "restore", s.name, "--as", "copy", "--wait"), "from the other repository")
+	wantOutput(t, mustRun(t, "clone", s.name, "copy"), "from the other repository")
 	waitForResult(t, dsn(t, "copy"), countNumbers, "40 up to 40")
-	mustRun(t, "delete", "copy", "--confirm", "copy", "--keep", "0")
+	mustRun(t, "delete", "copy", "--confirm", "copy", "--keep", "0", "--wait=false")
 
 	s3.heal()
 	s.awaitBoth(s.commitUpTo(50))
-	mustRun(t, "backup", "verify", s.name, s.backups().Backups[0].ID, "--wait") // through the WAL that it had missed
+	mustRun(t, "backup", "verify", s.name, s.backups().Backups[0].ID) // through the WAL that it had missed
 }
 
 // The second repository takes a backup and expires its last while the first is away. It keeps the WAL that the first
-// has missed, and pgctl changes says that it cannot see what came before that backup.
+// has missed, and pgctl undo says that it cannot see what came before that backup.
 func TestSecondRepositoryKeepsMissedWAL(t *testing.T) {
 	rareCase(t, "backup")
 
@@ -93,14 +93,14 @@ func TestSecondRepositoryKeepsMissedWAL(t *testing.T) {
 	s.awaitStatus("the second has it", func(c api.ClusterStatus) bool { return reaches(c.SecondWindows, missed) })
 	s.exec(s.superuser(s.name), "checkpoint") // a backup of the standby starts at the last one
 	s.commitUpTo(25)
-	mustRun(t, "backup", "create", s.name, "--second", "--wait")
-	wantOutput(t, mustFail(t, "", "changes", s.name), "the list is incomplete", "only the first repository")
+	mustRun(t, "backup", "create", s.name, "--second")
+	wantOutput(t, mustFail(t, "", "undo", s.name), "the list is incomplete", "only the first repository")
 	s3.heal()
 
 	s.awaitBoth(s.commitUpTo(30))
-	mustRun(t, "backup", "verify", s.name, before, "--wait")
+	mustRun(t, "backup", "verify", s.name, before)
 	findChange(t, s.name, api.DropTable, "public.gone")
-	wantOutput(t, mustRun(t, "changes", s.name, "--table", "other"), "when the oldest backup ended")
+	wantOutput(t, mustRun(t, "undo", s.name, "--table", "other"), "when the oldest backup ended")
 }
 
 // The first repository expires a drop that the second can still undo, on an earlier timeline.
@@ -118,12 +118,12 @@ func TestChangesReachIntoSecondRepository(t *testing.T) {
 	}
 	s.awaitBoth(s.commitUpTo(10))
 	drop("older")
-	mustRun(t, "switchover", s.name, "--wait")
+	mustRun(t, "switchover", s.name, "--yes")
 	s.exec(s.superuser(s.name), "checkpoint") // a backup of the standby starts at the last one
 	expired := s.commitUpTo(20)
 	s.awaitBoth(expired)
 	for range 2 { // as many as it keeps
-		mustRun(t, "backup", "create", s.name, "--wait")
+		mustRun(t, "backup", "create", s.name)
 	}
 	s.awaitStatus("the first repository has expired the drop", func(c api.ClusterStatus) bool {
 		return len(c.Windows) == 1 && c.Windows[0].Start.Time.After(expired)
@@ -131,14 +131,14 @@ func TestChangesReachIntoSecondRepository(t *testing.T) {
 	drop("newer")
 
 	var objects []string
-	for _, c := range getJSON[api.DataChanges](t, "changes", s.name).Changes {
+	for _, c := range getJSON[api.DataChanges](t, "undo", s.name).Changes {
 		objects = append(objects, c.Object)
 	}
 	if got := strings.Join(objects, " "); got != "public.newer public.older" {
-		t.Errorf("pgctl changes lists %q", got)
+		t.Errorf("pgctl undo lists %q", got)
 	}
 	s3.inject("", "", refuse(http.StatusForbidden, "AccessDenied"))
-	wantOutput(t, mustFail(t, "", "changes", s.name), "public.newer", "is incomplete", "only the second repository")
+	wantOutput(t, mustFail(t, "", "undo", s.name), "public.newer", "is incomplete", "only the second repository")
 	eventually(t, "the list of backups marks the second repository", func() (bool, string) {
 		out := mustRun(t, "backup", "list", s.name)
 		return strings.Contains(out, "(second repository); cannot be verified now: "), out
@@ -161,7 +161,7 @@ func TestStandbyClusterReadsBothRepositories(t *testing.T) {
 	}
 
 	s3.inject("PUT", "", refuse(http.StatusInsufficientStorage, "XMinioStorageFull"))
-	mustRun(t, "switchover", s.name, "--wait")
+	mustRun(t, "switchover", s.name, "--yes")
 	archive(20)
 	waitForResult(t, s.superuser(name), countNumbers, "20 up to 20")
 
@@ -182,12 +182,12 @@ func TestSecondRepositoryLifecycle(t *testing.T) {
 
 	s, s3, dir := newPairStory(t, "twin")
 	oldest := s.backups().SecondRepository.Backups[0].ID
-	mustRun(t, "backup", "create", s.name, "--wait")
-	mustRun(t, "backup", "create", s.name, "--second", "--wait")
+	mustRun(t, "backup", "create", s.name)
+	mustRun(t, "backup", "create", s.name, "--second")
 	if now := s.waitIdle(s.name, 2).SecondRepository.Backups; len(now) != 1 || now[0].ID == oldest {
 		t.Errorf("the second repository keeps one backup, and has %+v", now)
 	}
-	mustRun(t, "backup", "verify", s.name, "--second", "--wait")
+	mustRun(t, "backup", "verify", s.name, "--second")
 	wantOutput(t, mustFail(t, strings.Replace(s.manifest(s.name, 2), "encryptionSecret: far", "encryptionSecret: near", 1),
 		"apply", "-f", "-", "--yes"), "second.encryptionSecret")
 
@@ -197,7 +197,7 @@ func TestSecondRepositoryLifecycle(t *testing.T) {
 		return status.Health == api.LevelDegraded && strings.Contains(fmt.Sprint(status.Problems), "second repository: ")
 	})
 	s.awaitStatus("the first goes on", func(c api.ClusterStatus) bool { return latestRestorable(c).After(missed) })
-	mustRun(t, "backup", "create", s.name, "--wait")
+	mustRun(t, "backup", "create", s.name)
 	setMode(t, dir, 0o777|os.ModeSticky)
 	s.awaitBoth(s.commitUpTo(20))
 
@@ -210,7 +210,7 @@ func TestSecondRepositoryLifecycle(t *testing.T) {
 	kept := s.backups().SecondRepository.Backups[0].ID
 
 	s.backup = "encryptionSecret: far, repository: " + dir
-	mustApply(t, s.manifest(s.name, 2))
+	mustApply(t, s.manifest(s.name, 2), "--wait=false")
 	s.awaitRestorable(s.commitUpTo(50), 1)
 	if now := s.backups(); now.SecondRepository != nil || now.Backups[0].ID != kept {
 		t.Errorf("after the second repository has become the first: %s", toJSON(now))

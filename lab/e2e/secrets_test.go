@@ -115,9 +115,9 @@ func checkReplicationPasswordRotation(t *testing.T) {
 	epoch := epochOf(t, "vault")
 	primary, primaryHost := primaryOf(t, "vault")
 	behind := hostOf(t, "vault", map[bool]string{true: "vault-1", false: "vault-0"}[primary == "vault-0"])
-	superuser := "user=postgres password=" + strings.TrimSpace(mustRun(t, "password", "vault", "postgres"))
+	superuser := "user=postgres password=" + strings.TrimSpace(mustRun(t, "role", "password", "vault", "postgres"))
 	waitForPsql(t, behind, superuser, "SELECT pg_wal_replay_pause(), 'paused'", "|paused")
-	mustRun(t, "password", "vault", "pgctl_replication", "--rotate")
+	mustRun(t, "role", "rotate", "vault", "pgctl_replication", "--yes")
 	waitForEvent(t, "vault", "has set the current replication password")
 	// A member can log in to those that have the change and to those that do not.
 	passfiles, _ := filepath.Glob(testbed.dir + "/" + primaryHost + "/data/instances/" + primary + "/????????/passfile")
@@ -136,13 +136,13 @@ func checkReplicationPasswordRotation(t *testing.T) {
 	}
 
 	// The old primary dies during one rotation and misses the next.
-	mustRun(t, "password", "vault", "pgctl_replication", "--rotate", "--no-wait")
+	mustRun(t, "role", "rotate", "vault", "pgctl_replication", "--wait=false", "--yes")
 	killHost(t, primaryHost)
 	eventually(t, "a new primary", func() (bool, string) {
 		next, _ := primaryOf(t, "vault")
 		return next != "" && next != primary, next
 	})
-	mustRun(t, "password", "vault", "pgctl_replication", "--rotate", "--no-wait")
+	mustRun(t, "role", "rotate", "vault", "pgctl_replication", "--wait=false", "--yes")
 	mustRun(t, "dev", "up")
 	waitHealthy(t, "vault", 2)
 }

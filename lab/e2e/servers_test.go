@@ -17,7 +17,7 @@ func waitForServers(t *testing.T, name string, names ...string) {
 	eventually(t, name, func() (bool, string) {
 		var have []string
 		hasLeader := false
-		out := getJSON[api.Servers](t, "servers")
+		out := getJSON[api.Servers](t, "system", "raft", "list")
 		for _, s := range out.Servers {
 			if s.Role != "joining" {
 				have = append(have, s.Name)
@@ -35,12 +35,12 @@ func waitForServers(t *testing.T, name string, names ...string) {
 func TestServerLossAndRecovery(t *testing.T) {
 	rareCase(t, "hosts")
 
-	mustRun(t, "settings", "set", "servers.timeout", "6s")
+	mustRun(t, "system", "setting", "set", "servers.timeout", "6s")
 	apply(t, manifest("rim", 2, "pgctl: {placement: {dataCenters: [a]}}")) // dev-1 and dev-4
 	waitHealthy(t, "rim", 1)
 	for _, i := range getJSON[api.ClusterDetail](t, "show", "rim").Instances {
 		if current, _ := primaryOf(t, "rim"); i.Host == "dev-1" && i.Name != current {
-			mustRun(t, "switchover", "rim", "--to", i.Name, "--wait")
+			mustRun(t, "switchover", "rim", "--to", i.Name, "--yes")
 		}
 	}
 	primary, _ := primaryOf(t, "rim")
@@ -52,9 +52,9 @@ func TestServerLossAndRecovery(t *testing.T) {
 		t.Errorf("the new server's key for secrets: %v, %v", info, err)
 	}
 	killHost(t, "dev-3")
-	mustRun(t, "settings", "set", "custom.after", "two losses")
+	mustRun(t, "system", "setting", "set", "custom.after", "two losses")
 	waitForWrites(t, w)
-	out := mustFail(t, "", "raft", "recover", "dev-1", "--yes", "--lost", "dev-3", "--lost", "dev-4")
+	out := mustFail(t, "", "system", "raft", "recover", "dev-1", "--yes", "--lost", "dev-3", "--lost", "dev-4")
 	if !strings.Contains(out, "form a majority") {
 		t.Errorf("unexpected error for a recovery with quorum: %s", out)
 	}
@@ -64,13 +64,13 @@ func TestServerLossAndRecovery(t *testing.T) {
 		out, err := runCLI("", "status")
 		return err != nil && strings.Contains(out, "1 of 3 are reachable"), out
 	})
-	out = mustFail(t, "", "raft", "recover", "dev-1", "--yes")
+	out = mustFail(t, "", "system", "raft", "recover", "dev-1", "--yes")
 	if !strings.Contains(out, "permanently remove dev-3, dev-4") {
 		t.Errorf("the error does not list the lost servers: %s", out)
 	}
-	mustRun(t, "raft", "recover", "dev-1", "--yes", "--lost", "dev-3", "--lost", "dev-4")
+	mustRun(t, "system", "raft", "recover", "dev-1", "--yes", "--lost", "dev-3", "--lost", "dev-4")
 	waitForServers(t, "dev-1 is the only server", "dev-1")
-	if out := mustRun(t, "settings", "get", "custom.after"); !strings.Contains(out, "two losses") {
+	if out := mustRun(t, "system", "setting", "get", "custom.after"); !strings.Contains(out, "two losses") {
 		t.Errorf("a setting was lost in the recovery: %s", out)
 	}
 	waitForOutput(t, []string{"events"}, "unknown until its running primary confirms it")
@@ -92,12 +92,12 @@ func TestServerLossAndRecovery(t *testing.T) {
 		return os.IsNotExist(err), fmt.Sprint(err)
 	})
 
-	mustRun(t, "host", "drain", "dev-2", "--wait")
+	mustRun(t, "host", "drain", "dev-2", "--yes")
 	waitForServers(t, "the drained server is replaced", "dev-1", "dev-3", "dev-4")
 	killHost(t, "dev-2")
 	eventually(t, "a host that was a server is removed", func() (bool, string) {
 		out, err := runCLI("", "host", "remove", "dev-2")
 		return err == nil, out
 	})
-	mustRun(t, "settings", "set", "custom.after", "the removal")
+	mustRun(t, "system", "setting", "set", "custom.after", "the removal")
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 )
 
-// The plan, --wait and status say what happens to the instances when parameters change.
+// The plan, apply and status say what happens to the instances when parameters change.
 func TestParameterChanges(t *testing.T) {
 	mainPath(t, "clusters")
 
@@ -64,7 +64,7 @@ func checkWaitCoversAllInstances(t *testing.T) {
 	apply(t, tunedManifest(t, tunedParameters))
 	for _, target := range targets {
 		if got, err := queryText(t, target, "SELECT current_setting('max_connections')"); got != "50" {
-			t.Errorf("max_connections right after --wait: %s, %v", got, err)
+			t.Errorf("max_connections right after apply: %s, %v", got, err)
 		}
 	}
 }
@@ -82,7 +82,7 @@ func checkExtensionParameters(t *testing.T) {
 	}
 	// No session can try this value, so only the reload shows that it is invalid.
 	invalid := with("pg_stat_statements.save: maybe")
-	out := mustFail(t, invalid, "apply", "-f", "-", "--wait")
+	out := mustFail(t, invalid, "apply", "-f", "-")
 	if !containsAll(out, []string{"(reload)", "does not run with the declared settings: pg_stat_statements.save"}) {
 		t.Errorf("apply of an invalid value: %s", out)
 	}
@@ -124,12 +124,12 @@ func checkRollback(t *testing.T) {
 	// The transaction is prepared between the plan and the restart.
 	before := restartsOf(t, "tuned")
 	epoch := epochOf(t, "tuned")
-	mustRun(t, "pause", "tuned")
-	if out, err := runCLI(tunedManifest(t, lowered), "apply", "-f", "-", "--yes"); err != nil {
+	mustRun(t, "cluster", "pause", "tuned")
+	if out, err := runCLI(tunedManifest(t, lowered), "apply", "-f", "-", "--yes", "--wait=false"); err != nil {
 		t.Fatalf("apply: %v\n%s", err, out)
 	}
 	execOnPrimary(t, "tuned", prepare...)
-	mustRun(t, "resume", "tuned")
+	mustRun(t, "cluster", "resume", "tuned")
 	eventually(t, "only the rollback is left", func() (bool, string) {
 		status := readStatus(t, "tuned")
 		return len(status.Problems) == 1 && status.Summary == "the change of max_prepared_transactions was rolled back" &&
@@ -144,7 +144,7 @@ func checkRollback(t *testing.T) {
 	primary, _ := primaryOf(t, "tuned")
 	kinds := eventKinds(t, "tuned", primary)
 	out := mustFail(t, tunedManifest(t, tunedParameters+", superuser_reserved_connections: 55"),
-		"apply", "-f", "-", "--yes", "--wait")
+		"apply", "-f", "-", "--yes")
 	if !strings.Contains(out, "tuned: the change of superuser_reserved_connections was rolled back: ") {
 		t.Errorf("apply of a change that stops the standby: %s", out)
 	}
@@ -159,7 +159,7 @@ func TestStatusNamesCauseOfFailedCreation(t *testing.T) {
 	rareCase(t, "clusters")
 
 	text := withPostgres(t, manifest("silo", 1), "parameters: {shared_preload_libraries: /opt/grain_meter}")
-	if out, err := runCLI(text, "apply", "-f", "-"); err != nil {
+	if out, err := runCLI(text, "apply", "-f", "-", "--wait=false"); err != nil {
 		t.Fatalf("apply: %v\n%s", err, out)
 	}
 	namesCause := func() (bool, string) {

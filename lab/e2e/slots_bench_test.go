@@ -53,8 +53,8 @@ func failoverGap(b *testing.B, name string, hasSlot bool) time.Duration {
 	})
 	waitHealthy(b, name, 2)
 	_, host := primaryOf(b, name)
-	if host == harness.RaftLeader(getJSON[api.Servers](b, "servers").Servers) {
-		mustRun(b, "switchover", name, "--wait")
+	if host == harness.RaftLeader(getJSON[api.Servers](b, "system", "raft", "list").Servers) {
+		mustRun(b, "switchover", name, "--yes")
 		return failoverGap(b, name, hasSlot)
 	}
 	syscall.Sync()

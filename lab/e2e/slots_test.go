@@ -37,7 +37,7 @@ func TestLogicalSlotFailover(t *testing.T) {
 	defer stop()
 
 	waitSlotSynced(t, "feed")
-	mustRun(t, "switchover", "feed", "--wait")
+	mustRun(t, "switchover", "feed", "--yes")
 	waitForWrites(t, w)
 	r.waitForRows(t)
 	waitSlotSynced(t, "feed") // includes the former primary, which keeps its own slot

@@ -112,7 +112,7 @@ func checkParameterChanges(t *testing.T, w *writer.Writer) {
 func checkRoleChanges(t *testing.T) {
 	text := strings.Replace(manifest("grow", 2), "users: {app: []}", "users: {app: [], report: [CREATEDB]}", 1)
 	apply(t, strings.Replace(text, "databases: {app: app}", "databases: {app: app, reports: report}", 1))
-	old := strings.TrimSpace(mustRun(t, "password", "grow", "report"))
+	old := strings.TrimSpace(mustRun(t, "role", "password", "grow", "report"))
 	target := func(password string) string {
 		u := parseURL(t, strings.TrimSpace(mustRun(t, "dsn", "grow", "--driver", "pgx", "-d", "reports")))
 		u.User = url.UserPassword("report", password)
@@ -121,7 +121,7 @@ func checkRoleChanges(t *testing.T) {
 	waitForResult(t, target(old),
 		"SELECT current_database() || current_user || rolcreatedb FROM pg_roles WHERE rolname = current_user",
 		"reportsreporttrue")
-	fresh := strings.Fields(mustRun(t, "password", "grow", "report", "--rotate"))[0] // progress follows
+	fresh := strings.Fields(mustRun(t, "role", "rotate", "grow", "report", "--yes"))[0] // progress follows
 	if fresh == old {
 		t.Fatal("the password was not replaced")
 	}
@@ -130,7 +130,7 @@ func checkRoleChanges(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "password authentication failed") {
 		t.Errorf("the old password: %s %v", out, err)
 	}
-	if out := mustFail(t, "", "password", "grow", "reprot"); !strings.Contains(out, "report") {
+	if out := mustFail(t, "", "role", "password", "grow", "reprot"); !strings.Contains(out, "report") {
 		t.Errorf("no suggestion for a misspelled role: %s", out)
 	}
 }

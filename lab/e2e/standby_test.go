@@ -35,7 +35,7 @@ func TestStandbyFaults(t *testing.T) {
 	if leader, _ := waitFollowing(t, name); leader == lost {
 		t.Fatalf("%s is still the leader", lost)
 	}
-	wantOutput(t, mustFail(t, "", "failover", name, "--to", lost), "is a standby cluster")
+	wantOutput(t, mustFail(t, "", "failover", name, "--to", lost, "--yes"), "is a standby cluster")
 
 	old.stop("immediate")
 	waitForRefusal(t, name, "without a shutdown checkpoint")
@@ -48,10 +48,10 @@ func TestStandbyFaults(t *testing.T) {
 	old.stop("fast")
 	mustRun(t, "dev", "start", host)
 	waitForRefusal(t, name, "while pgctl could not watch it")
-	wantOutput(t, mustFail(t, "", "cutover", name, "--checkpoint", "0/1000028"), "not at 0/1000028")
+	wantOutput(t, mustFail(t, "", "migration", "cutover", name, "--checkpoint", "0/1000028", "--yes"), "not at 0/1000028")
 
 	_, host = primaryOf(t, name)
-	cutover := testbed.command("cutover", name, "--checkpoint", old.checkpoint(), "--await-shutdown")
+	cutover := testbed.command("migration", "cutover", name, "--checkpoint", old.checkpoint(), "--await-shutdown", "--yes")
 	output, err := cutover.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -75,7 +75,7 @@ func TestStandbyFaults(t *testing.T) {
 func waitForRefusal(t *testing.T, cluster, reason string) {
 	t.Helper()
 	eventually(t, "the cutover is refused: "+reason, func() (bool, string) {
-		out := mustFail(t, "", "cutover", cluster)
+		out := mustFail(t, "", "migration", "cutover", cluster, "--yes")
 		return strings.Contains(out, reason), out
 	})
 }
@@ -98,16 +98,17 @@ func TestStandbyMaintenanceAndAbort(t *testing.T) {
 	apply(t, strings.Replace(getJSON[api.ClusterDetail](t, "show", name).Manifest,
 		`max_connections: "100"`, `max_connections: "150"`, 1))
 	former, _ := waitFollowing(t, name)
-	mustRun(t, "switchover", name, "--wait")
+	mustRun(t, "switchover", name, "--yes")
 	leader, _ := waitFollowing(t, name)
 	if leader == former {
 		t.Fatalf("%s is still the leader", former)
 	}
-	mustRun(t, "reinit", name, leader)
+	mustRun(t, "instance", "reinit", leader, "--yes", "--wait=false")
 	waitForEvent(t, name, "copying "+old.address()+" again")
 	waitFollowing(t, name)
 
-	wantOutput(t, mustRun(t, "import", name, "--abort", "--yes"), "replication slot pgctl_import_aborted", "role pgctl")
+	wantOutput(t, mustRun(t, "migration", "abort", name, "--confirm", name),
+		"replication slot pgctl_import_aborted", "role pgctl")
 	waitRemoved(t, name)
 	waitForResult(t, superuserAt(old.address()), sourceTraces, "0")
 }
@@ -128,24 +129,24 @@ func TestStandbyMaintenanceOfSharedSource(t *testing.T) {
 	_, host := waitFollowing(t, "cut-off")
 	killDaemon(t, host)
 	eventually(t, "the abort is incomplete", func() (bool, string) { // Raft may need a new leader first
-		out := mustFail(t, "", "import", "cut-off", "--abort", "--yes")
+		out := mustFail(t, "", "migration", "abort", "cut-off", "--confirm", "cut-off")
 		return strings.Contains(out, "has not confirmed"), out
 	})
 	mustRun(t, "dev", "start", host)
-	mustRun(t, "import", "cut-off", "--abort", "--yes")
+	mustRun(t, "migration", "abort", "cut-off", "--confirm", "cut-off")
 	waitRemoved(t, "cut-off")
 	waitForResult(t, superuserAt(old.address()), roles, "1")
 
 	old.exec("create role pgctl_replication") // as in a cluster that pgctl manages
-	mustRun(t, "import", "slotless", "--abort", "--yes")
+	mustRun(t, "migration", "abort", "slotless", "--confirm", "slotless")
 	waitRemoved(t, "slotless")
 	waitForResult(t, superuserAt(old.address()), roles, "1")
 
 	old.exec("drop role pgctl, pgctl_replication")
-	if out, err := runImport("at-once", "postgres://postgres@"+old.address()); err != nil {
+	if out, err := runImport("at-once", "postgres://postgres@"+old.address(), "--wait=false"); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	mustRun(t, "import", "at-once", "--abort", "--yes")
+	mustRun(t, "migration", "abort", "at-once", "--confirm", "at-once")
 	waitRemoved(t, "at-once")
 	waitForResult(t, superuserAt(old.address()), sourceTraces, "0")
 }
@@ -330,7 +331,7 @@ func TestStandbyOfRepository(t *testing.T) {
 	text := s.manifest(name, 2, "standby: {cluster: mirrored}")
 	text = strings.Replace(text, "  users: {app: []}\n  databases: {app: app}\n", "", 1) // keeps the password
 	apply(t, text)
-	mustRun(t, "switchover", s.name, "--wait")
+	mustRun(t, "switchover", s.name, "--yes")
 	waitForWrites(t, w)
 	w.Stop()
 	primary, _ := primaryOf(t, s.name)
@@ -345,7 +346,7 @@ func TestStandbyOfRepository(t *testing.T) {
 		status := readStatus(t, name)
 		return arrived && strings.Contains(status.Summary, "has the commits up to"), fmt.Sprint(err, status.Summary)
 	})
-	wantOutput(t, mustFail(t, "", "cutover", name), "remove spec.standby")
+	wantOutput(t, mustFail(t, "", "migration", "cutover", name, "--yes"), "remove spec.standby")
 
 	promoted := strings.Replace(text, "  standby: {cluster: mirrored}\n", "", 1)
 	wantOutput(t, mustFail(t, promoted, "apply", "-f", "-"), "(promote)", "--yes")
@@ -376,7 +377,7 @@ func TestStandbyLeavesPgctl(t *testing.T) {
 	plain := newOutsideServer(t)
 	app := parseURL(t, dsn(t, name))
 	admin := *app
-	password := strings.TrimSpace(mustRun(t, "password", name, "postgres"))
+	password := strings.TrimSpace(mustRun(t, "role", "password", name, "postgres"))
 	admin.User = parseURL(t, "postgres://postgres:"+password+"@x").User
 	app.Host += "," + plain.address()
 	app.RawQuery = "target_session_attrs=primary"

@@ -17,7 +17,7 @@ const (
 // declare applies the manifest with a section spec.pgctl, and does not wait.
 func (p *publisher) declare(section string) {
 	p.t.Helper()
-	if out, err := runCLI(p.manifest+"  pgctl: {"+section+"}\n", "apply", "-f", "-", "--yes"); err != nil {
+	if out, err := runCLI(p.manifest+"  pgctl: {"+section+"}\n", "apply", "-f", "-", "--yes", "--wait=false"); err != nil {
 		p.t.Fatalf("apply: %v\n%s", err, out)
 	}
 }
@@ -69,11 +69,11 @@ func testSubscriptionSurvives(t *testing.T, major int) {
 	p.awaitSubscriber()
 	waitForResult(t, p.superuser("sink"), `select subsynccommit || (to_jsonb(s) @> '{"subfailover": true}')::text
 		from pg_subscription s`, fmt.Sprint("on", major >= 17))
-	mustRun(t, "password", p.name, "pgctl_subscriber", "--rotate")
+	mustRun(t, "role", "rotate", p.name, "pgctl_subscriber", "--yes")
 	for _, cluster := range []string{p.name, sink.name} {
 		p.awaitCopies(1, 2)
 		p.write()
-		mustRun(t, "switchover", cluster, "--wait")
+		mustRun(t, "switchover", cluster, "--yes")
 		p.awaitCopies(1, 2)
 		waitHealthy(t, sink.name, 2)
 		_, host := primaryOf(t, cluster)
@@ -128,9 +128,9 @@ func testSubscriptionFollowsTables(t *testing.T, major int) {
 	waitForResult(t, from, "select has_table_privilege('pgctl_subscriber', 'junk', 'select')::text", "false")
 
 	wantOutput(t, mustFail(t, p.manifest, "apply", "-f", "-", "--yes"), "while cluster sink subscribes")
-	mustRun(t, "delete", sink.name, "--confirm", sink.name)
+	mustRun(t, "delete", sink.name, "--confirm", sink.name, "--wait=false")
 	waitForResult(t, from, countLogicalSlots, "0")
-	mustRun(t, "undelete", sink.name)
+	mustRun(t, "cluster", "undelete", sink.name, "--wait=false")
 	sink.awaitStatus("degraded", "slot on the publisher is lost")
 	sink.declare("")
 	p.declare("")
@@ -168,7 +168,7 @@ func testSubscriptionThroughUpgrade(t *testing.T, from, to int) {
 	sink.manifest = strings.Replace(sink.manifest, fmt.Sprintf(`"%d"`, from), fmt.Sprintf(`"%d"`, to), 1)
 	if sink.declare(subscribeToFeed); from < 17 {
 		sink.awaitStatus("--accept-losses")
-		mustRun(t, "major-upgrade", "retry", sink.name, "--accept-losses")
+		mustRun(t, "upgrade", "retry", sink.name, "--accept-losses", "--wait=false")
 		sink.awaitStatus("degraded", "it is disabled")
 		sink.declare("")
 		waitForResult(t, dsn(t, sink.name), "select count(subname) from pg_subscription", "0")
@@ -181,7 +181,7 @@ func testSubscriptionThroughUpgrade(t *testing.T, from, to int) {
 	p.awaitSubscriber()
 	sink.awaitStatus("subscription sub: active")
 	if from >= 17 { // the publisher will not send again what the new version has confirmed
-		mustRun(t, "major-upgrade", "rollback", sink.name, "--confirm", sink.name, "--wait")
+		mustRun(t, "upgrade", "rollback", sink.name, "--confirm", sink.name)
 		sink.awaitStatus("degraded", "may have missed changes")
 	}
 }

@@ -25,7 +25,7 @@ func TestSwitchoverOutlastsRaftElection(t *testing.T) {
 		switched := make(chan error, 1)
 
 		whileCheckpointWaits(t, cluster, func() {
-			out, err := runCLI("", "switchover", cluster, "--wait", "--address", address)
+			out, err := runCLI("", "switchover", cluster, "--address", address, "--yes")
 			t.Log(out)
 			switched <- err
 		}, func() { deposeRaftLeader(t) })
@@ -77,7 +77,7 @@ func deposeRaftLeader(t *testing.T) {
 	defer signal(t, daemon, syscall.SIGCONT)
 
 	eventually(t, "another Raft leader", func() (bool, string) {
-		now := harness.RaftLeader(getJSON[api.Servers](t, "servers", "--address", follower.API).Servers)
+		now := harness.RaftLeader(getJSON[api.Servers](t, "system", "raft", "list", "--address", follower.API).Servers)
 		return now != "" && now != leader.Name, now
 	})
 }
@@ -86,8 +86,8 @@ func deposeRaftLeader(t *testing.T) {
 func serverWithRole(t *testing.T, role string) api.HostDetail {
 	t.Helper()
 	waitForHosts(t)
-	servers := getJSON[api.Servers](t, "servers").Servers
-	for _, host := range getJSON[[]api.HostDetail](t, "hosts") {
+	servers := getJSON[api.Servers](t, "system", "raft", "list").Servers
+	for _, host := range getJSON[[]api.HostDetail](t, "host", "list") {
 		if slices.ContainsFunc(servers, func(s api.Server) bool { return s.Name == host.Name && s.Role == role }) {
 			return host
 		}

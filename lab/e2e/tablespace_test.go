@@ -32,7 +32,7 @@ func TestTablespaceIsCopiedAndPurged(t *testing.T) {
 	execOnPrimary(t, "yard", "COPY (SELECT LIMIT 0) TO PROGRAM 'mkdir "+location+"'",
 		"CREATE TABLESPACE quick LOCATION '"+location+"'", "CREATE TABLE box TABLESPACE quick AS SELECT 7 AS n")
 	apply(t, yard(2))
-	mustRun(t, "reinit", "yard", "yard-1", "--wait")
+	mustRun(t, "instance", "reinit", "yard-1", "--yes")
 	waitForEvent(t, "yard", "is kept in", location+"/pgctl-")
 	waitForResult(t, instanceDSN(t, "yard", hostOf(t, "yard", "yard-1")), "SELECT n FROM box", "7")
 	if n := countFiles(t, location+"/pgctl-*/PG_15_*"); n != 2 {
@@ -87,10 +87,10 @@ func TestMajorUpgradeOfTablespace(t *testing.T) {
 	waitForResult(t, dsn(t, s.name), "select sum(n) from box", "55")
 	expectCopies(2, 0)
 
-	mustRun(t, "major-upgrade", "retry", s.name, "--wait", "--timeout=200s")
+	mustRun(t, "upgrade", "retry", s.name, "--timeout=200s")
 	expectBox("18")
 	expectCopies(1, 2) // the primary's old files were linked
-	mustRun(t, "major-upgrade", "rollback", s.name, "--confirm", s.name, "--wait", "--timeout=100s")
+	mustRun(t, "upgrade", "rollback", s.name, "--confirm", s.name, "--timeout=100s")
 	apply(t, atVersion(text, 16))
 	expectBox("16")
 	purgeCluster(t, s.name)

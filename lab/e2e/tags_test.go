@@ -53,7 +53,7 @@ func TestTags(t *testing.T) {
 	killPostmaster(t, "tags", primary)
 	waitForWrites(t, w)
 	waitStreaming()
-	if out := mustFail(t, "", "switchover", "tags", "--to", "tags-2"); !strings.Contains(out, "noFailover") {
+	if out := mustFail(t, "", "switchover", "tags", "--to", "tags-2", "--yes"); !strings.Contains(out, "noFailover") {
 		t.Errorf("unexpected error for a switchover to a noFailover instance: %s", out)
 	}
 	if readers := mustRun(t, "dsn", "tags", "--replica"); strings.Contains(readers, hostAddress(t, "tags", "tags-3")) {
@@ -144,7 +144,7 @@ func connectAsAgent(t *testing.T, cluster, instance string) *pgx.Conn {
 func hostAddress(t *testing.T, cluster, instance string) string {
 	t.Helper()
 	name := hostOf(t, cluster, instance)
-	for _, h := range getJSON[[]api.HostDetail](t, "hosts") {
+	for _, h := range getJSON[[]api.HostDetail](t, "host", "list") {
 		if h.Name == name {
 			return h.Address + ":"
 		}

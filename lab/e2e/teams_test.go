@@ -8,6 +8,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+
+	"github.com/pgctl/pgctl/api"
 )
 
 // One cluster gets a prepared database, a permanent slot and team members, and keeps them through a switchover.
@@ -23,8 +25,8 @@ func TestTeamsAndPreparedDatabases(t *testing.T) {
 	for _, setting := range [][2]string{
 		{"teams_api_url", teamsAPI.URL}, {"teams.interval", "1s"}, {"enable_teams_api", "true"},
 	} {
-		mustRun(t, "settings", "set", setting[0], setting[1])
-		defer mustRun(t, "settings", "set", setting[0], "null")
+		mustRun(t, "system", "setting", "set", setting[0], setting[1])
+		defer mustRun(t, "system", "setting", "set", setting[0], "null")
 	}
 	const prepared = "preparedDatabases: {books: {defaultUsers: true, extensions: {pgcrypto: public}}}"
 	missing := manifest("guild", 2, strings.Replace(prepared, "pgcrypto", "pgcrypt", 1))
@@ -49,17 +51,17 @@ func TestTeamsAndPreparedDatabases(t *testing.T) {
 
 	response.Store("<html>")
 	eventually(t, "the API's failure is shown", func() (bool, string) {
-		out := mustRun(t, "team", "list")
+		out := mustRun(t, "access", "team", "list")
 		return containsAll(out, []string{"ann,app,bob", "not a JSON object"}), out
 	})
-	mustRun(t, "switchover", "guild", "--wait", "--timeout", waitTimeout.String())
+	mustRun(t, "switchover", "guild", "--timeout", waitTimeout.String(), "--yes")
 	if out, err := runCLI("apiVersion: acid.zalan.do/v1\nkind: PostgresTeam\nmetadata: {name: guests}\n"+
-		"spec: {additionalMembers: {acme: [gus]}}\n", "team", "apply", "-f", "-"); err != nil {
+		"spec: {additionalMembers: {acme: [gus]}}\n", "access", "team", "apply", "-f", "-"); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	waitForResult(t, dsn(t, "guild"), logins, "ann bob gus")
 	response.Store(`{"member": ["ann"]}`)
-	mustRun(t, "team", "delete", "guests")
+	mustRun(t, "access", "team", "delete", "guests", "--yes")
 	waitForResult(t, dsn(t, "guild"), logins, "ann")
 	checkInfrastructureRoles(t)
 	checkDrop(t)
@@ -76,8 +78,8 @@ func checkInfrastructureRoles(t *testing.T) {
 		{"infrastructure_roles_secrets", "secretname:guild-zmon,userkey:user,passwordkey:pass,defaultrolevalue:pg_monitor"},
 		{"infrastructure_roles", `{"batch": {"user_flags": ["createdb"], "db_parameters": {"work_mem": "9MB"}}}`},
 	} {
-		mustRun(t, "settings", "set", setting[0], setting[1])
-		defer mustRun(t, "settings", "set", setting[0], "null")
+		mustRun(t, "system", "setting", "set", setting[0], setting[1])
+		defer mustRun(t, "system", "setting", "set", setting[0], "null")
 	}
 	expect := func(user, password, want string) {
 		t.Helper()
@@ -91,7 +93,7 @@ func checkInfrastructureRoles(t *testing.T) {
 	expect("batch", "nightly", "f t 9MB")
 	mustRun(t, "secret", "set", "guild-zmon", "--installation", "user=zmon", "pass=changed")
 	expect("zmon", "changed", "t f 4MB")
-	wantOutput(t, mustFail(t, "", "drop", "role", "guild", "zmon", "--confirm", "guild"), "infrastructure")
+	wantOutput(t, mustFail(t, "", "role", "drop", "guild", "zmon", "--confirm", "guild"), "infrastructure")
 }
 
 // waitForSlots waits until both instances of guild have the given slots besides those of members.
@@ -106,36 +108,39 @@ func waitForSlots(t *testing.T, want string) {
 func checkDrop(t *testing.T) {
 	refused := func(kind, name, confirmation, want string) {
 		t.Helper()
-		if out := mustFail(t, "", "drop", kind, "guild", name, "--confirm", confirmation); !strings.Contains(out, want) {
+		if out := mustFail(t, "", kind, "drop", "guild", name, "--confirm", confirmation); !strings.Contains(out, want) {
 			t.Errorf("drop %s %s: %s", kind, name, out)
 		}
 	}
 	refused("database", "books", "guild", "declared in the manifest")
 	refused("role", "ann", "guild", "a team member")
 	refused("role", "pgctl_replication", "guild", "built in")
-	if out, err := runCLI(manifest("guild", 2), "apply", "-f", "-", "--yes", "--wait"); err != nil {
+	if out, err := runCLI(manifest("guild", 2), "apply", "-f", "-", "--yes"); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	waitForSlots(t, "")
 	refused("role", "books_owner", "guild", "owner of database books")
 	refused("database", "books", "books", "does not match")
-	mustRun(t, "drop", "database", "guild", "books", "--confirm", "guild")
-	mustRun(t, "drop", "role", "guild", "books_owner", "--confirm", "guild")
-	mustRun(t, "password", "guild", "books_reader_user")
-	mustRun(t, "drop", "role", "guild", "books_reader_user", "--confirm", "guild")
+	mustChange(t, "database", "drop", "guild", "books", "--confirm", "guild")
+	mustChange(t, "role", "drop", "guild", "books_owner", "--confirm", "guild")
+	mustRun(t, "role", "password", "guild", "books_reader_user")
+	mustChange(t, "role", "drop", "guild", "books_reader_user", "--confirm", "guild")
 	eventually(t, "the password of the dropped role is gone", func() (bool, string) {
 		out := mustRun(t, "secret", "list")
 		return strings.Contains(out, "books-writer-user.guild") && !strings.Contains(out, "books-reader-user.guild"), out
 	})
-	mustRun(t, "drop", "role", "guild", "bob", "--confirm", "guild")
-	refused("database", "books", "guild", "does not exist")
+	mustChange(t, "role", "drop", "guild", "bob", "--confirm", "guild")
+	if getJSON[api.ChangeResult](t, "database", "drop", "guild", "books").Changed {
+		t.Error("the database was dropped twice")
+	}
 }
 
 func TestTeamLimits(t *testing.T) {
 	rareCase(t, "access")
 
-	mustRun(t, "settings", "set", "team_limits", `{"frugal": {"hosts": ["dev-3"], "instances": 2, "storage": "2Gi"}}`)
-	defer mustRun(t, "settings", "set", "team_limits", "null")
+	mustRun(t, "system", "setting", "set", "team_limits",
+		`{"frugal": {"hosts": ["dev-3"], "instances": 2, "storage": "2Gi"}}`)
+	defer mustRun(t, "system", "setting", "set", "team_limits", "null")
 	cluster := func(name string, instances int, size string) string {
 		return strings.NewReplacer("acme", "frugal", "1Gi", size).Replace(manifest(name, instances))
 	}
@@ -167,7 +172,7 @@ func TestTeamLimits(t *testing.T) {
 func checkNameIsTaken(t *testing.T, name string) {
 	path := createToken(t, "namesake", "--role", "operator", "--team", "acme")
 	eventually(t, "the name is refused", func() (bool, string) { // a daemon may not know the token yet
-		out, err := runCLI(manifest(name, 1), "apply", "-f", "-", "--dry-run", "--token", path)
+		out, err := runCLI(manifest(name, 1), "apply", "-f", "-", "--dry-run", "--token-file", path)
 		return err != nil && strings.Contains(out, "is taken by a cluster outside your team"), out
 	})
 }

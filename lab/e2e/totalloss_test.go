@@ -34,19 +34,19 @@ func TestTotalLoss(t *testing.T) {
 	s := &backupStory{t: t}
 	earlier := s.query(dsn(t, "ledger"), exactNow)
 	s.exec(dsn(t, "ledger"), "insert into numbers select generate_series(101, 200) on conflict do nothing")
-	mustRun(t, "password", "ledger", "app", "--rotate") // the last change, so a snapshot that has it has all others
-	password := mustRun(t, "password", "ledger", "app")
+	mustRun(t, "role", "rotate", "ledger", "app", "--yes") // the last change, so a snapshot that has it has all others
+	password := mustRun(t, "role", "password", "ledger", "app")
 	ports := portsOf(t, "ledger", "loaded")
 	kit := writeKit(t)
 	awaitSnapshot(t, repository, lost.dir+"/snapshot.key", password)
-	mustRun(t, "backup", "create", "ledger", "--wait") // causes no snapshot, and has the rows archived
+	mustRun(t, "backup", "create", "ledger") // causes no snapshot, and has the rows archived
 	backups := s.waitIdle("ledger", 2).Backups
 	loseAllHosts(t)
 
 	usePlayground(t, "new", "--no-backups")
 	checkLostWAL(t, kit, repository)
 	checkRecovery(t, kit, teamKey)
-	if mustRun(t, "password", "ledger", "app") != password {
+	if mustRun(t, "role", "password", "ledger", "app") != password {
 		t.Error("the password was not recovered")
 	}
 	if now := portsOf(t, "ledger", "loaded"); !slices.Equal(now, ports) {
@@ -55,7 +55,7 @@ func TestTotalLoss(t *testing.T) {
 	waitForResult(t, dsn(t, "ledger"), countNumbers, "200 up to 200")
 	waitForResult(t, dsn(t, "loaded"), countNumbers, "100 up to 100")
 	wantOutput(t, mustRun(t, "backup", "list", "ledger"), backups[0].ID, backups[1].ID)
-	wantOutput(t, mustRun(t, "restore", "ledger", "--to-time", earlier, "--as", "old", "--dry-run"), backups[0].ID)
+	wantOutput(t, mustRun(t, "clone", "ledger", "old", "--to-time", earlier, "--dry-run"), backups[0].ID)
 	s.waitIdle("ledger", 1)
 }
 
@@ -74,9 +74,9 @@ func TestTotalLossTwice(t *testing.T) {
 			"insert into numbers select generate_series(%d, %d) on conflict do nothing", from, to))
 	}
 	save := func() {
-		mustRun(t, "backup", "create", "kept", "--wait")
-		mustRun(t, "password", "kept", "app", "--rotate")
-		awaitSnapshot(t, repository, key, mustRun(t, "password", "kept", "app"))
+		mustRun(t, "backup", "create", "kept")
+		mustRun(t, "role", "rotate", "kept", "app", "--yes")
+		awaitSnapshot(t, repository, key, mustRun(t, "role", "password", "kept", "app"))
 	}
 	apply(t, manifest("gone", 1)+"---\n"+manifest("kept", 1))
 	for _, cluster := range []string{"gone", "kept"} {
@@ -89,7 +89,7 @@ func TestTotalLossTwice(t *testing.T) {
 	insert("gone", 11, 20)
 	undone := s.query(dsn(t, "kept"), exactNow)
 	insert("kept", 21, 30)
-	mustRun(t, "backup", "create", "gone", "--wait")
+	mustRun(t, "backup", "create", "gone")
 	purgeCluster(t, "gone")
 	apply(t, manifest("later", 1))
 	s.waitIdle("later", 1)
@@ -99,7 +99,7 @@ func TestTotalLossTwice(t *testing.T) {
 
 	usePlayground(t, "second", "--no-backups")
 	wantOutput(t, mustFail(t, "", append(kit, "--to-time", "2020-01-01T00:00:00Z")...), "is in no recovery window")
-	command := append(slices.Clone(kit), "--to-time", target, "--wait")
+	command := append(slices.Clone(kit), "--to-time", target)
 	hidden, _ := filepath.Glob(repository + "/gone/*/backup-*")
 	rename := func(from, to string) {
 		for _, dir := range hidden {
@@ -125,11 +125,11 @@ func TestTotalLossTwice(t *testing.T) {
 	loseAllHosts(t)
 
 	usePlayground(t, "third", "--no-backups")
-	t.Log(mustRun(t, append(kit, "--wait")...))
+	t.Log(mustRun(t, kit...))
 	waitForResult(t, dsn(t, "kept"), countNumbers, "11 up to 100")
-	mustRun(t, "restore", "kept", "--to-time", undone, "--as", "old", "--wait")
+	mustRun(t, "clone", "kept", "old", "--to-time", undone)
 	waitForResult(t, dsn(t, "old"), countNumbers, "20 up to 20")
-	mustRun(t, "restore", "later", "--as", "later", "--dry-run")
+	mustRun(t, "clone", "later", "later", "--dry-run")
 }
 
 const exactNow = `select to_char(clock_timestamp() at time zone 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.US"Z"')`
@@ -144,8 +144,8 @@ func writeKit(t *testing.T) []string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	mustRun(t, "backup", "kit", dir+"/kit", "--recipient", key.Recipient().String())
-	return []string{"backup", "recover", "--kit", dir + "/kit", "--identity", dir + "/key"}
+	mustRun(t, "system", "kit", dir+"/kit", "--recipient", key.Recipient().String())
+	return []string{"system", "recover", "--kit-file", dir + "/kit", "--identity-file", dir + "/key"}
 }
 
 func loseAllHosts(t *testing.T) {
@@ -180,13 +180,13 @@ func TestRestoreReadsSnapshotFromS3(t *testing.T) {
 	apply(t, manifest("unsaved", 0))
 	defer purgeCluster(t, "unsaved")
 	repository := model.Repository{URL: url, Endpoint: endpoint, EncryptionSecret: "state-s3"}
-	mustRun(t, "settings", "set", "snapshot_repository", toJSON(repository))
-	defer mustRun(t, "settings", "set", "snapshot_repository", "null")
+	mustRun(t, "system", "setting", "set", "snapshot_repository", toJSON(repository))
+	defer mustRun(t, "system", "setting", "set", "snapshot_repository", "null")
 	waitForEventKind(t, model.EventSnapshotFailed, url)
 	repository.CredentialsSecret = "state-s3"
-	mustRun(t, "settings", "set", "snapshot_repository", toJSON(repository))
+	mustRun(t, "system", "setting", "set", "snapshot_repository", toJSON(repository))
 	waitForEventKind(t, model.EventSnapshotSaved, url)
-	c := testbed.command("backup", "recover", url, "--endpoint", endpoint, "--snapshot-key", key, "--dry-run")
+	c := testbed.command("system", "recover", url, "--endpoint", endpoint, "--snapshot-key-file", key, "--dry-run")
 	c.Env = slices.Concat(c.Env, credentials)
 	if out, err := c.CombinedOutput(); err != nil || !strings.Contains(string(out), "unsaved") {
 		t.Errorf("recover: %v\n%s", err, out)
@@ -214,14 +214,14 @@ func usePlayground(t *testing.T, name string, flags ...string) *playground {
 func createLostClusters(t *testing.T, repository, teamKey string) {
 	writeAgeKey(t, teamKey)
 	mustRun(t, "secret", "set", "team-key", "--team", "acme", "--from-file", "AGE_SECRET_KEY="+teamKey)
-	mustRun(t, "settings", "set", "logical_backup_s3_retention_time", "2 weeks")
+	mustRun(t, "system", "setting", "set", "logical_backup_s3_retention_time", "2 weeks")
 	const team = "{apiVersion: acid.zalan.do/v1, kind: PostgresTeam, metadata: {name: friends}, " +
 		"spec: {additionalMembers: {others: [alice]}}}"
-	if out, err := runCLI(team, "team", "apply", "-f", "-"); err != nil {
+	if out, err := runCLI(team, "access", "team", "apply", "-f", "-"); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	const missing = "/nonexistent/manifests.git" // the source is stored all the same
-	wantOutput(t, mustFail(t, "", "sync", "add", "manifests", missing), "does not exist")
+	wantOutput(t, mustFail(t, "", "manifest", "git", "add", "manifests", missing), "does not exist")
 	const logical, none = "enableLogicalBackup: true", "pgctl: {backup: {repository: none}}"
 	if out := mustFail(t, manifest("bare", 0, logical, none), "apply", "-f", "-"); !strings.Contains(out, "a repository") {
 		t.Errorf("logical backups without a repository:\n%s", out)
@@ -251,8 +251,8 @@ func checkLogicalBackups(t *testing.T, repository, teamKey string) {
 	waitForResult(t, "host="+sockets+" port="+port+" user=pgctl dbname=app", countNumbers, "100 up to 100")
 	// The owner of a database must not be able to keep it out of the dump.
 	s.exec(dsn(t, "ledger"), "alter database app set role = app")
-	mustRun(t, "backup", "create", "ledger", "--logical", "--wait")
-	mustRun(t, "backup", "delete", "ledger", first.Dumps[0].ID, "--wait")
+	mustRun(t, "backup", "create", "ledger", "--logical")
+	mustChange(t, "backup", "delete", "ledger", first.Dumps[0].ID, "--confirm", "ledger")
 	dumps := s.waitIdle("ledger", 1).Dumps
 	if len(dumps) != 1 || countFiles(t, repository+"/ledger/*/dump-*") != 1 ||
 		!strings.Contains(mustRun(t, "backup", "list", "ledger"), dumps[0].ID) {
@@ -263,11 +263,11 @@ func checkLogicalBackups(t *testing.T, repository, teamKey string) {
 		"20261225T003000Z-logical", dumps[0].ID, "/etc/backup.key", teamKey, "/run/pgctl", sockets, "5432", port)
 	waitForResult(t, dsn(t, "loaded"), countNumbers, "100 up to 100") // so pgctl has put the password back
 	s.waitIdle("loaded", 1)
-	mustRun(t, "backup", "create", "loaded", "--wait")
+	mustRun(t, "backup", "create", "loaded")
 }
 
 func checkBackupsAreShown(t *testing.T) {
-	mustRun(t, "backup", "verify", "loaded", "--wait")
+	mustRun(t, "backup", "verify", "loaded")
 	token := createToken(t, "metrics", "--role", "viewer")
 	eventually(t, "status and metrics show the backups", func() (bool, string) {
 		out, _ := runCLI("", "status")
@@ -321,7 +321,7 @@ func checkRecovery(t *testing.T, command []string, wrongKey string) {
 	run := func(args ...string) string {
 		return strings.Join(strings.Fields(mustRun(t, slices.Concat(command, args)...)), " ")
 	}
-	wantOutput(t, mustFail(t, "", append(command, "--snapshot-key", wrongKey)...), "encrypted with another key")
+	wantOutput(t, mustFail(t, "", append(command, "--snapshot-key-file", wrongKey)...), "encrypted with another key")
 	plan := run("--dry-run")
 	wantOutput(t, plan, "cluster ledger would be created the archive reaches 20", "backups ledger would be listed")
 	if left := mustRun(t, "list") + mustRun(t, "secret", "list"); strings.Contains(left, "acme") {
@@ -330,7 +330,7 @@ func checkRecovery(t *testing.T, command []string, wrongKey string) {
 	newKey := filepath.Join(t.TempDir(), "key") // as pgctl up without --reinitialize makes one
 	writeAgeKey(t, newKey)
 	mustRun(t, "secret", "set", "team-key", "--team", "acme", "--from-file", "AGE_SECRET_KEY="+newKey)
-	out := run("--wait")
+	out := run()
 	wantOutput(t, out, "exists the encryption keys of the snapshot are added",
 		"cluster ledger created", "cluster bare skipped it had no backup", "PostgresTeam friends created",
 		"setting postgres.port.first exists", "setting snapshot_repository created", "git source manifests created")
@@ -338,10 +338,8 @@ func checkRecovery(t *testing.T, command []string, wrongKey string) {
 		strings.Contains(out, "initdb") {
 		t.Errorf("recover printed: %s", out)
 	}
-	if got := mustRun(t, "settings", "get", "logical_backup_s3_retention_time"); !strings.Contains(got, "2 weeks") {
-		t.Errorf("recovered setting: %s", got)
-	}
-	if again := run("--wait"); strings.Contains(again, "created") || !strings.Contains(again, "last commit") {
+	wantOutput(t, mustRun(t, "system", "setting", "get", "logical_backup_s3_retention_time"), "2 weeks")
+	if again := run(); strings.Contains(again, "created") || !strings.Contains(again, "last commit") {
 		t.Errorf("a second run has created something, or does not repeat the results:\n%s", again)
 	}
 }

@@ -65,7 +65,8 @@ func TestExpiredCertificate(t *testing.T) {
 		return current.NotAfter.After(time.Now()), "expires " + current.NotAfter.String()
 	})
 	eventually(t, "dev-4 is accepted again", func() (bool, string) {
-		out, err := runCLI("", "rebalance", "--dry-run", "--context", "", "--address", "127.0.0.4:7432") // asks a server
+		// This asks a server.
+		out, err := runCLI("", "host", "rebalance", "--dry-run", "--context", "", "--address", "127.0.0.4:7432")
 		return err == nil, out
 	})
 }
@@ -92,7 +93,7 @@ func TestWrongGossipKey(t *testing.T) {
 func waitForHeartbeat(t *testing.T, host string) {
 	t.Helper()
 	eventually(t, host+" sends heartbeats", func() (bool, string) {
-		all := getJSON[[]api.HostDetail](t, "hosts")
+		all := getJSON[[]api.HostDetail](t, "host", "list")
 		at := slices.IndexFunc(all, func(h api.HostDetail) bool { return h.Name == host })
 		return at >= 0 && all[at].HeartbeatAgeMs != nil && *all[at].HeartbeatAgeMs < 2000, fmt.Sprintf("%+v", all)
 	})

@@ -88,7 +88,7 @@ func TestStopArchivesLastWAL(t *testing.T) {
 		status.Windows[0].End.Time.Before(quiet) {
 		t.Errorf("want a stopped cluster that can be restored to %s: %+v", quiet, status)
 	}
-	mustRun(t, "restore", s.name, "--as", "halted-copy", "--wait")
+	mustRun(t, "clone", s.name, "halted-copy")
 	s.wantRows("halted-copy", "1 2")
 }
 
@@ -101,13 +101,14 @@ func TestBackupKeepsWALOfMovedPrimary(t *testing.T) {
 	waitForOutput(t, []string{"status", s.name}, "is not being archived")
 	primary, host := primaryOf(t, s.name)
 	to := map[bool]string{true: "dev-2", false: "dev-1"}[host == "dev-1"]
-	wantOutput(t, mustRun(t, "move", primary, "--to", to, "--yes", "--wait"), "host "+host+" keeps the WAL of "+primary)
+	wantOutput(t, mustRun(t, "instance", "move", primary, "--to-host", to, "--yes"),
+		"host "+host+" keeps the WAL of "+primary)
 	waitForOutput(t, []string{"status", s.name}, "the archive lacks", "WAL files of "+primary+" on "+host)
 	restartDaemonOf(t, host)
 	repair()
 	s.insert(6, 7)
 	s.waitDrained()
-	mustRun(t, "restore", s.name, "--as", "ledger-copy", "--wait")
+	mustRun(t, "clone", s.name, "ledger-copy")
 	s.wantRows("ledger-copy", "1 2 3 4 5 6 7")
 }
 
@@ -119,7 +120,7 @@ func TestBackupKeepsWALOfDemotedPrimary(t *testing.T) {
 	old, _ := primaryOf(t, s.name)
 	repair := s.breakRepository(1, 2, 3)
 	apply(t, s.manifest(s.name, 2))
-	mustRun(t, "switchover", s.name, "--wait")
+	mustRun(t, "switchover", s.name, "--yes")
 	waitForOutput(t, []string{"status", s.name}, "the archive lacks", "of "+old)
 	kept, _ := filepath.Glob(testbed.dir + "/*/data/instances/" + old + "/*/unarchived-*/*")
 	if len(kept) < 3 {
@@ -142,7 +143,7 @@ func TestBackupKeepsWALOfDemotedPrimary(t *testing.T) {
 	}
 	s.waitDrained()
 	first := getJSON[api.Backups](t, "backup", "list", s.name).Backups[0].ID
-	mustRun(t, "restore", s.name, "--backup", first, "--as", "demoted-copy", "--wait")
+	mustRun(t, "clone", s.name, "demoted-copy", "--backup", first)
 	s.wantRows("demoted-copy", "1 2 3")
 }
 
@@ -152,17 +153,17 @@ func TestBackupKeepsWALOfStoppedCluster(t *testing.T) {
 
 	s := newWALStory(t, "stuck", 1)
 	repair := s.breakRepository(1, 2)
-	wantOutput(t, mustRun(t, "delete", s.name, "--confirm", s.name, "--keep", "1h", "--wait"), "the archive still lacks")
+	wantOutput(t, mustRun(t, "delete", s.name, "--confirm", s.name, "--keep", "1h"), "the archive still lacks")
 	waitForOutput(t, []string{"status", s.name}, "the archive lacks", "no such file or directory")
-	wantOutput(t, mustRun(t, "restore", s.name, "--as", "early", "--dry-run"), "the restore fails until that is archived")
+	wantOutput(t, mustRun(t, "clone", s.name, "early", "--dry-run"), "the restore fails until that is archived")
 	wantOutput(t, mustFail(t, "", "delete", s.name, "--keep", "0"), "including WAL that is not archived")
 	repair()
 	s.waitDrained()
-	mustRun(t, "undelete", s.name, "--wait")
+	mustRun(t, "cluster", "undelete", s.name)
 
 	s.insert(3)
-	mustRun(t, "delete", s.name, "--confirm", s.name, "--keep", "0", "--wait")
-	mustRun(t, "restore", s.name, "--as", "stuck-copy", "--wait")
+	mustRun(t, "delete", s.name, "--confirm", s.name, "--keep", "0")
+	mustRun(t, "clone", s.name, "stuck-copy")
 	s.wantRows("stuck-copy", "1 2 3")
 }
 
@@ -177,7 +178,7 @@ func TestBackupKeepsWALInOldRepository(t *testing.T) {
 	wantOutput(t, mustFail(t, moved, "apply", "-f", "-"), "interrupt the recovery window", "no moment between")
 	apply(t, moved)
 	s.insert(2)
-	mustRun(t, "restore", s.name, "--to-time", formatTarget(before), "--as", "mover-copy", "--wait")
+	mustRun(t, "clone", s.name, "mover-copy", "--to-time", formatTarget(before))
 	s.wantRows("mover-copy", "1")
 }
 
@@ -189,8 +190,8 @@ func TestMajorUpgradeArchivesLastWAL(t *testing.T) {
 	s := newWALStory(t, "aged", 1)
 	s.insert(1)
 	s.version = newest
-	mustApply(t, s.manifest(s.name, 1))
+	mustApply(t, s.manifest(s.name, 1), "--wait=false")
 	u := awaitUpgrade(t, s.name, model.UpgradeAnalyzing, model.UpgradeFinishing, model.UpgradeCompleted)
-	mustRun(t, "restore", s.name, "--to-time", formatTarget(u.Stopped), "--as", "aged-copy", "--wait")
+	mustRun(t, "clone", s.name, "aged-copy", "--to-time", formatTarget(u.Stopped))
 	s.wantRows("aged-copy", "1")
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 )
 
-// BenchmarkUndo measures thin clones, the restore of one table and pgctl changes in a cluster on XFS that grows from
+// BenchmarkUndo measures thin clones, the restore of one table and pgctl undo in a cluster on XFS that grows from
 // 100 MB to ten databases of 500 MB. Run it as root, with -benchtime 1x.
 func BenchmarkUndo(b *testing.B) {
 	mountXFS(b, "dev-1", 40<<30)
@@ -30,7 +30,7 @@ func BenchmarkUndo(b *testing.B) {
 		defer waitRemoved(b, name)
 		defer purgeCluster(b, name)
 		return measure(what, func() {
-			mustRun(b, append([]string{"restore", "bench", "--as", name, "--wait"}, flags...)...)
+			mustRun(b, append([]string{"clone", "bench", name}, flags...)...)
 			sockets, port := primarySocket(b, name)
 			then(backupTool{conninfo: "user=pgctl dbname=d0 host=" + sockets + " port=" + port})
 		})
@@ -52,20 +52,20 @@ func BenchmarkUndo(b *testing.B) {
 	b.ReportMetric(thin/small, "thin/thin-100MB")
 
 	in("d0").sql(b, "drop table small")
-	id := getJSON[api.DataChanges](b, "changes", "bench", "--since", "1m").Changes[0].ID
+	id := getJSON[api.DataChanges](b, "undo", "bench", "--since", "1m").Changes[0].ID
 	byHand := clone("clone and pg_dump", "by-hand", func(clone backupTool) {
 		benchRun(b, exec.Command("sh", "-c", fmt.Sprintf("%spg_dump -t small '%s' | %[1]spsql -q '%[3]s'", benchBin,
 			clone.conninfo, in("d0").conninfo)))
 	}, "--before", id)
-	b.ReportMetric(measure("restore --table", func() {
-		fmt.Print(mustRun(b, "restore", "bench", "--before", id, "--database", "d0", "--table", "small", "--wait"))
+	b.ReportMetric(measure("undo --table", func() {
+		fmt.Print(mustRun(b, "undo", "bench", id, "--database", "d0", "--table", "small"))
 	})/byHand, "table/by-hand")
 
 	t.sql(b, "create table churn as select n, '' note from generate_series(1, 1000) n",
 		"alter table churn add primary key (n)")
 	resume := t.suspendArchiver(b) // keeps the WAL for pg_waldump
 	defer resume()
-	mustRun(b, "changes", "bench")
+	mustRun(b, "undo", "bench")
 	from := t.sql(b, "select pg_current_wal_lsn()")
 	t.sql(b, "set synchronous_commit = off", `do $$ declare i int := 0; begin
 		while pg_current_wal_insert_lsn() - '`+from+`' < 2^30 loop i := i + 1;
@@ -85,7 +85,7 @@ func BenchmarkUndo(b *testing.B) {
 	measure("pg_waldump", waldump("-r Heap -r Transaction"))
 	resume()
 	t.drainWAL(b)
-	list := func() { mustRun(b, "changes", "bench") }
+	list := func() { mustRun(b, "undo", "bench") }
 	b.ReportMetric(measure("changes", list)/stats, "changes/stats")
 	b.ReportMetric(measure("changes again", list), "repeat-s")
 }

@@ -58,7 +58,7 @@ func newUndoStory(t *testing.T, version string) *undoStory {
 	if out, err := pgbench("-iq").CombinedOutput(); err != nil {
 		t.Fatalf("pgbench: %v\n%s", err, out)
 	}
-	mustRun(t, "backup", "create", s.name, "--wait")
+	mustRun(t, "backup", "create", s.name)
 	load := pgbench("-n", "-c2", "-R200", "-T600")
 	if err := load.Start(); err != nil {
 		t.Fatal(err)
@@ -81,7 +81,7 @@ func newUndoStory(t *testing.T, version string) *undoStory {
 
 func findChange(t *testing.T, cluster string, kind api.ChangeKind, object string) api.DataChange {
 	t.Helper()
-	all := getJSON[api.DataChanges](t, "changes", cluster).Changes
+	all := getJSON[api.DataChanges](t, "undo", cluster).Changes
 	at := slices.IndexFunc(all, func(c api.DataChange) bool { return c.Kind == kind && c.Describe() == object })
 	if at < 0 {
 		t.Fatalf("no %s of %s is among %s", kind, object, toJSON(all))
@@ -93,7 +93,7 @@ func findChange(t *testing.T, cluster string, kind api.ChangeKind, object string
 func (s *undoStory) undo(kind api.ChangeKind, object string) string {
 	s.t.Helper()
 	command := findChange(s.t, s.name, kind, object).UndoCommand(s.name)
-	return mustRun(s.t, append(strings.Fields(strings.ReplaceAll(command, "'", ""))[1:], "--wait")...)
+	return mustRun(s.t, strings.Fields(strings.ReplaceAll(command, "'", ""))[1:]...)
 }
 
 func (s *undoStory) checkUndone() {
@@ -112,12 +112,12 @@ func (s *undoStory) checkUndone() {
 
 func (s *undoStory) undoByCommand() {
 	t := s.t
-	wantOutput(t, mustRun(t, "changes", s.name, "--table", "orders"), "drop-table", "drop table orders cascade", "To undo")
+	wantOutput(t, mustRun(t, "undo", s.name, "--table", "orders"), "drop-table", "drop table orders cascade", "To undo")
 	if c := findChange(t, s.name, api.DeleteRows, `public."Prices"`); c.Rows != 700 || c.Database != "app" {
 		t.Errorf("the deletion is listed as %+v", c)
 	}
 	wantOutput(t, s.undo(api.DropTable, "public.orders"), "with 1000 rows, including those of public.orders_1",
-		"constraint its_order", "view public.recent", "left out: function public.is_big", "pgctl operations sql")
+		"constraint its_order", "view public.recent", "left out: function public.is_big", "pgctl operation sql")
 	wantOutput(t, s.undo(api.Truncate, "public.stock"), "as public.stock_restored")
 	wantOutput(t, s.undo(api.DeleteRows, `public."Prices"`), "with 700 rows")
 	wantOutput(t, s.undo(api.DropDatabase, "ledger"), "restored database ledger;")
@@ -177,17 +177,17 @@ func TestUndoUnderFaults(t *testing.T) {
 	target, _ := model.ParseChangeID(dropped.ID)
 	execAt(t, admin, "drop type mood")
 	for text, args := range map[string]string{
-		"is not the ID of a change":    "--before 0/1 --database app",
-		"precedes the recovery window": "--before 1@0/28 --confirm undo",
-		"abandoned its timeline":       "--before 1@FF/0 --confirm undo",
-		"no commit with that ID":       fmt.Sprintf("--before 1@%s --database app", target.LSN-8),
-		"did not exist at the target":  "--before " + dropped.ID + " --database nothing",
-		"had no table public.nothing":  "--before " + dropped.ID + " --database app --table public.nothing",
-		"a table needs its database":   "--before " + dropped.ID + " --database ledger --table numbers",
-		`"public.mood" does not exist`: "--before " + dropped.ID + " --database app --table orders",
-		"also for a table":             "--before " + dropped.ID + " --table orders",
+		"is not the ID of a change":    "undo undo 0/1 --database app",
+		"precedes the recovery window": "restore undo --before 1@0/28 --confirm undo",
+		"abandoned its timeline":       "restore undo --before 1@FF/0 --confirm undo",
+		"no commit with that ID":       fmt.Sprintf("undo undo 1@%s --database app", target.LSN-8),
+		"did not exist at the target":  "undo undo " + dropped.ID + " --database nothing",
+		"had no table public.nothing":  "undo undo " + dropped.ID + " --database app --table public.nothing",
+		"a table needs its database":   "undo undo " + dropped.ID + " --database ledger --table numbers",
+		`"public.mood" does not exist`: "undo undo " + dropped.ID + " --database app --table orders",
+		"also for a table":             "undo undo " + dropped.ID + " --table orders",
 	} {
-		wantOutput(t, mustFail(t, "", strings.Fields("restore undo --wait "+args)...), text)
+		wantOutput(t, mustFail(t, "", strings.Fields(args)...), text)
 	}
 	waitForResult(t, admin, "select count(*) from pg_class where relname ~ '^orders'", "0")
 
@@ -195,7 +195,7 @@ func TestUndoUnderFaults(t *testing.T) {
 	execAt(t, admin+" dbname=bystander", `create function slow() returns bool immutable language sql as
 		'select pg_sleep(case when current_database() = ''bystander'' then 0 else 600 end) is not null';
 		create table waits (n int check (slow())); insert into waits values (1)`)
-	mustRun(t, "restore", s.name, "--database", "bystander")
+	mustRun(t, "undo", s.name, "--database", "bystander", "--wait=false")
 	waitForResult(t, admin, "select count(*) from pg_stat_activity where wait_event = 'PgSleep'", "1")
 	_, host := primaryOf(t, s.name)
 	killHost(t, host)
@@ -208,9 +208,9 @@ func TestUndoUnderFaults(t *testing.T) {
 		return left == nil, fmt.Sprint(left)
 	})
 
-	wantOutput(t, mustRun(t, "restore", s.name, "--before", dropped.ID, "--database", "app", "--wait"), "as app_restored")
+	wantOutput(t, mustRun(t, "undo", s.name, dropped.ID, "--database", "app"), "as app_restored")
 	waitForResult(t, s.superuser(s.name)+" dbname=app_restored", digestOrders, s.orders)
-	mustRun(t, "restore", s.name, "--before", dropped.ID, "--confirm", s.name, "--wait")
+	mustRun(t, "restore", s.name, "--before", dropped.ID, "--confirm", s.name)
 	waitForResult(t, s.superuser(s.name), digestOrders, s.orders)
 }
 
@@ -221,16 +221,16 @@ func TestIncompleteUndoAndDerivedRows(t *testing.T) {
 	apply(t, s.manifest(s.name, 1))
 	waitHealthy(t, s.name, 0)
 	admin := s.superuser(s.name)
-	mustRun(t, "backup", "create", s.name, "--wait")
+	mustRun(t, "backup", "create", s.name)
 	execAt(t, admin, `create table sale (pieces int); create materialized view price as select 1 / pieces from sale;
 		insert into sale values (0); create function large(sale) returns int return 1;
 		do $$ begin execute format('comment on function large is %L', repeat(E'x\t', 3000000)); end $$`,
 		"drop table sale cascade")
 
 	id := findChange(t, s.name, api.DropTable, "public.sale").ID
-	out := mustFail(t, "", "restore", s.name, "--before", id, "--database", "app", "--table", "sale", "--wait")
+	out := mustFail(t, "", "undo", s.name, id, "--database", "app", "--table", "sale")
 	wantOutput(t, out, "with 1 row", "public.price (division by zero)", "left out: function public.large")
-	command := regexp.MustCompile(`operations sql \d+`).FindString(out)
+	command := regexp.MustCompile(`operation sql \d+`).FindString(out)
 	execAt(t, admin, "update sale set pieces = 1", mustRun(t, strings.Fields(command)...))
 	waitForResult(t, admin, "select length(obj_description('large'::regproc)) from price", "6000000")
 
@@ -252,7 +252,7 @@ func TestIncompleteUndoAndDerivedRows(t *testing.T) {
 	if err := os.WriteFile(mask, []byte("update person set email = 'x'; truncate login"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	wantOutput(t, mustRun(t, "restore", s.name, "--as", "masked", "--mask", mask, "--wait"), "unpopulated: public.fragile")
+	wantOutput(t, mustRun(t, "clone", s.name, "masked", "--mask", mask), "unpopulated: public.fragile")
 	waitForResult(t, s.superuser("masked"), leaks, "0")
 	waitForResult(t, s.superuser("masked"), "select count(*) from pg_stats where tablename = 'person'", "2")
 }
@@ -266,7 +266,7 @@ func TestUndoWithPreloadedExtensions(t *testing.T) {
 	apply(t, withParameters(s.manifest(s.name, 1), `shared_preload_libraries: "timescaledb,pg_cron", `+
 		`timescaledb.license: apache, cron.database_name: app, cron.use_background_workers: "on"`))
 	waitHealthy(t, s.name, 0)
-	mustRun(t, "backup", "create", s.name, "--wait")
+	mustRun(t, "backup", "create", s.name)
 	admin := s.superuser(s.name)
 	const insert = "insert into sample values (now())"
 	execAt(t, admin, "create extension timescaledb", "create extension pg_cron",
@@ -274,7 +274,7 @@ func TestUndoWithPreloadedExtensions(t *testing.T) {
 		"drop table sample")
 
 	id := findChange(t, s.name, api.DropTable, "public.sample").ID
-	restore := []string{"restore", s.name, "--before", id, "--database", "app", "--wait"}
+	restore := []string{"undo", s.name, id, "--database", "app"}
 	out := mustFail(t, "", restore...)
 	wantOutput(t, out, "as app_restored", "left out: extension pg_cron")
 	if strings.Contains(out, "timescaledb") {
@@ -294,7 +294,7 @@ func mountXFS(t testing.TB, host string, size int64) (dir string) {
 	dir = mountOver(t, host, "data", "-o", "loop", newXFSImage(t, size))
 	mustRun(t, "dev", "start", host)
 	eventually(t, host+" reports reflinks", func() (bool, string) {
-		out := mustRun(t, "hosts", "-o", "json")
+		out := mustRun(t, "host", "list", "-o", "json")
 		return strings.Contains(out, `"reflink": true`), out
 	})
 	return dir
@@ -341,7 +341,7 @@ func TestThinCloneIsMaskedAndExpires(t *testing.T) {
 	wantOutput(t, mustRun(t, "status", "brief"), "will be deleted at", "thin clone")
 
 	s.commitUpTo(20)
-	mustRun(t, "restore", s.name, "--as", "greedy", "--thin", "--wait")
+	mustRun(t, "clone", s.name, "greedy", "--thin")
 	waitForResult(t, dsn(t, "greedy"), countNumbers, "20 up to 20")
 	awaitEvent := func(cluster string, texts ...string) {
 		eventually(t, cluster+" is deleted", func() (bool, string) {
@@ -363,5 +363,5 @@ func TestThinCloneIsMaskedAndExpires(t *testing.T) {
 	}
 
 	apply(t, manifest("plain", 1))
-	wantOutput(t, mustFail(t, "", "restore", "plain", "--as", "x", "--thin"), "without reflinks", "full copy")
+	wantOutput(t, mustFail(t, "", "clone", "plain", "x", "--thin"), "without reflinks", "full copy")
 }

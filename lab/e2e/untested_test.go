@@ -17,8 +17,8 @@ func TestUntestedMajorNeedsSetting(t *testing.T) {
 	if out := mustFail(t, text, "apply", "-f", "-", "--dry-run"); !strings.Contains(out, "allow_untested_major_versions") {
 		t.Errorf("the refusal does not name the setting: %s", out)
 	}
-	mustRun(t, "settings", "set", "allow_untested_major_versions", "true")
-	t.Cleanup(func() { mustRun(t, "settings", "set", "allow_untested_major_versions", "false") })
+	mustRun(t, "system", "setting", "set", "allow_untested_major_versions", "true")
+	t.Cleanup(func() { mustRun(t, "system", "setting", "set", "allow_untested_major_versions", "false") })
 	eventually(t, "the plan warns of the version", func() (bool, string) {
 		out, err := runCLI(text, "apply", "-f", "-", "--dry-run")
 		return err == nil && containsAll(out, []string{"warning: ", "PostgreSQL 42 has not been tested"}), out
@@ -29,7 +29,7 @@ func TestVersionFollowsTheHosts(t *testing.T) {
 	rareCase(t, "clusters")
 
 	var installed []int
-	for _, v := range getJSON[[]api.HostDetail](t, "hosts")[0].Postgres {
+	for _, v := range getJSON[[]api.HostDetail](t, "host", "list")[0].Postgres {
 		installed = append(installed, v.Major)
 	}
 	for major := config.OldestMajor; major <= config.NewestMajor; major++ {

@@ -57,8 +57,8 @@ func BenchmarkMajorUpgrade(b *testing.B) {
 		ratios = append(ratios, pause.Seconds()/bare.Seconds())
 		redundancy = append(redundancy, redundant.Seconds())
 		if round < benchRounds-1 {
-			mustRun(b, "major-upgrade", "rollback", name, "--confirm", name, "--wait")
-			mustRun(b, "major-upgrade", "discard", name, "--confirm", name)
+			mustRun(b, "upgrade", "rollback", name, "--confirm", name)
+			mustRun(b, "upgrade", "discard", name, "--confirm", name, "--wait=false")
 			apply(b, atVersion(text, 16))
 			waitHealthy(b, name, 2)
 		}

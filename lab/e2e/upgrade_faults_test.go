@@ -136,7 +136,7 @@ func TestMajorUpgradeFaults(t *testing.T) {
 	for _, point := range []string{"pg_upgrade.real.before.fail", linked + ".fail"} {
 		t.Log("pg_upgrade fails at", point)
 		b.set(point)
-		mustRun(t, "major-upgrade", "retry", name)
+		mustRun(t, "upgrade", "retry", name, "--wait=false")
 		givenUp("injected failure")
 		waitForResult(t, target, majorVersion, "16")
 		b.clear(point)
@@ -144,17 +144,17 @@ func TestMajorUpgradeFaults(t *testing.T) {
 
 	t.Log("the host fails after the files have been linked")
 	b.set(linked)
-	mustRun(t, "major-upgrade", "retry", name)
+	mustRun(t, "upgrade", "retry", name, "--wait=false")
 	b.await(linked)
 	losePrimary(func() { givenUp("is unreachable") })
 	b.clear(linked)
 
 	t.Log("its daemon and the Raft leader crash at that point, and the host fails just after the opening")
 	b.set(linked)
-	mustRun(t, "major-upgrade", "retry", name)
+	mustRun(t, "upgrade", "retry", name, "--wait=false")
 	b.await(linked)
 	_, host := primaryOf(t, name)
-	servers := getJSON[api.Servers](t, "servers").Servers
+	servers := getJSON[api.Servers](t, "system", "raft", "list").Servers
 	leader := servers[max(0, slices.IndexFunc(servers, func(s api.Server) bool { return s.Role == "leader" }))].Name
 	for _, crashed := range slices.Compact([]string{host, leader}) {
 		killDaemon(t, crashed)
@@ -197,12 +197,12 @@ func TestMajorUpgradeRehearsal(t *testing.T) {
 	started := s.query(admin, "pg_postmaster_start_time()")
 	w := startWriter(t, s.name)
 
-	out := mustFail(t, atVersion(text, 18), "apply", "-f", "-", "--yes", "--wait", "--timeout=100s")
+	out := mustFail(t, atVersion(text, 18), "apply", "-f", "-", "--yes", "--timeout=100s")
 	if !containsAll(out, []string{"the rehearsal on rehearsed-0 failed", `parameter "force_parallel_mode"`}) {
 		t.Errorf("the rehearsal has not named the setting:\n%s", out)
 	}
 	s.exec(admin, "alter role app reset force_parallel_mode")
-	out = mustFail(t, "", "major-upgrade", "retry", s.name, "--wait")
+	out = mustFail(t, "", "upgrade", "retry", s.name)
 	if !strings.Contains(out, "physical slot outsider") {
 		t.Errorf("the upgrade was not held for the slot:\n%s", out)
 	}
@@ -210,14 +210,14 @@ func TestMajorUpgradeRehearsal(t *testing.T) {
 		t.Errorf("the rehearsals have restarted PostgreSQL at %s", now)
 	}
 
-	mustRun(t, "major-upgrade", "retry", s.name, "--accept-losses", "--wait")
+	mustRun(t, "upgrade", "retry", s.name, "--accept-losses")
 	if u := awaitUpgrade(t, s.name, model.UpgradeCompleted); u.Link {
 		t.Error("the files of the only instance were linked")
 	}
 	waitForWrites(t, w)
 	checkNoDataLoss(t, w)
 	waitForResult(t, admin, majorVersion, "18")
-	mustRun(t, "major-upgrade", "rollback", s.name, "--confirm", s.name, "--wait")
+	mustRun(t, "upgrade", "rollback", s.name, "--confirm", s.name)
 	waitForResult(t, admin, majorVersion, "15")
 	purgeCluster(t, s.name)
 }
@@ -250,7 +250,7 @@ func TestMajorUpgradeDurability(t *testing.T) {
 	if out := mustRun(t, "status", name); !strings.Contains(out, "has been rehearsed and will pause writes for about") {
 		t.Errorf("the status outside the window:\n%s", out)
 	}
-	mustRun(t, "rollout", "start", name)
+	mustRun(t, "operation", "start", name, "--yes", "--wait=false")
 	awaitUpgrade(t, name, model.UpgradeCompleted)
 	events := mustRun(t, "events", name)
 	opened := events[strings.LastIndex(events, "to clients; commits wait for "):]

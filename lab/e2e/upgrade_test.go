@@ -39,11 +39,11 @@ func installForUpgrade(t testing.TB, newBin string) {
 func installVersions(t testing.TB, bins ...string) {
 	t.Helper()
 	paths := `postgres_paths = ["` + strings.Join(bins, `", "`) + `", "/usr/lib/postgresql/15/bin"]`
-	for _, h := range getJSON[[]api.HostDetail](t, "hosts") {
+	for _, h := range getJSON[[]api.HostDetail](t, "host", "list") {
 		reconfigure(t, h.Name, map[string]string{"postgres_paths = .*": paths})
 	}
 	eventually(t, "all hosts have reported the versions", func() (bool, string) {
-		for _, h := range getJSON[[]api.HostDetail](t, "hosts") {
+		for _, h := range getJSON[[]api.HostDetail](t, "host", "list") {
 			for _, bin := range bins {
 				if !slices.ContainsFunc(h.Postgres, func(v model.PostgresVersion) bool { return v.Bin == bin }) {
 					return false, h.Name + " lacks " + bin
@@ -62,7 +62,7 @@ func atVersion(manifest string, major int) string {
 // raiseVersion applies a manifest without waiting for the upgrade that it begins.
 func raiseVersion(t testing.TB, manifest string, major int) string {
 	t.Helper()
-	out, err := runCLI(atVersion(manifest, major), "apply", "-f", "-", "--yes")
+	out, err := runCLI(atVersion(manifest, major), "apply", "-f", "-", "--yes", "--wait=false")
 	if err != nil {
 		t.Fatalf("apply: %v\n%s", err, out)
 	}
@@ -76,7 +76,7 @@ func awaitUpgrade(t testing.TB, cluster string, phases ...model.UpgradePhase) *m
 	for !u.In(phases...) {
 		step := u.Step
 		eventually(t, fmt.Sprint("the upgrade advances towards ", phases), func() (bool, string) {
-			*u = getJSON[model.Upgrade](t, "major-upgrade", "show", cluster)
+			*u = getJSON[model.Upgrade](t, "upgrade", "show", cluster)
 			return u.Step != step, fmt.Sprintf("%+v", *u)
 		})
 		if !u.Active() && !u.In(phases...) {
@@ -104,7 +104,7 @@ func TestMajorUpgrade(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	pooler.User = url.UserPassword("app", strings.TrimSpace(mustRun(t, "password", s.name, "app")))
+	pooler.User = url.UserPassword("app", strings.TrimSpace(mustRun(t, "role", "password", s.name, "app")))
 	s.waitIdle(s.name, 1)
 	w := startWriterAt(t, pooler.String())
 	beside := *pooler
@@ -126,7 +126,7 @@ func TestMajorUpgrade(t *testing.T) {
 	eventually(t, "the copy is removed", func() (bool, string) {
 		return instanceFiles(t, s.name, "*/rehearsal") == 0, "it is still there"
 	})
-	mustRun(t, "major-upgrade", "retry", s.name, "--wait", "--timeout=200s")
+	mustRun(t, "upgrade", "retry", s.name, "--timeout=200s")
 	if version, err := queryText(t, direct, majorVersion); version != "18" {
 		t.Errorf("the operation has succeeded, but the version is %q: %v", version, err)
 	}
@@ -145,20 +145,18 @@ func TestMajorUpgrade(t *testing.T) {
 		countFiles(t, repository+"/raised/*/catalog") != 2 {
 		t.Errorf("the new version has no archive and backup of its own: %+v", backups)
 	}
-	if out := mustFail(t, "", "restore", s.name, "--undo", "--confirm", s.name); !strings.Contains(out, "major-upgrade") {
-		t.Errorf("undoing a restore must not roll the upgrade back:\n%s", out)
-	}
+	wantOutput(t, mustFail(t, "", "restore", s.name, "--revert", "--confirm", s.name), "pgctl upgrade")
 
 	s.insertUpTo(direct, 150)
-	if out := mustFail(t, "", "major-upgrade", "rollback", s.name); !containsAll(out,
+	if out := mustFail(t, "", "upgrade", "rollback", s.name); !containsAll(out,
 		[]string{"LOSE EVERY COMMIT since", "use --confirm"}) {
 		t.Errorf("a rollback without confirmation:\n%s", out)
 	}
-	mustRun(t, "major-upgrade", "rollback", s.name, "--confirm", s.name, "--wait", "--timeout=100s")
+	mustRun(t, "upgrade", "rollback", s.name, "--confirm", s.name, "--timeout=100s")
 	waitForResult(t, direct, majorVersion, "16")
 	waitForResult(t, direct, countNumbers, "100 up to 100")
 	apply(t, atVersion(text, 16))
-	mustRun(t, "major-upgrade", "discard", s.name, "--confirm", s.name)
+	mustRun(t, "upgrade", "discard", s.name, "--confirm", s.name, "--wait=false")
 	eventually(t, "the kept data is deleted", func() (bool, string) {
 		n := instanceFiles(t, s.name, "*.replaced/pgdata")
 		return n == 0, fmt.Sprint(n, " directories remain")
@@ -186,12 +184,12 @@ func TestMajorUpgradeIsHeld(t *testing.T) {
 	p.exec(admin, "update item set n = 2; alter table item replica identity default")
 
 	const lost = "app/lost(integer,integer)"
-	wantOutput(t, mustFail(t, "", "major-upgrade", "retry", p.name, "--accept", lost), "found nothing named")
-	wantOutput(t, mustFail(t, "", "major-upgrade", "retry", p.name, "--accept-losses", "--wait"), "lists 1 more")
-	wantOutput(t, mustRun(t, "major-upgrade", "show", p.name), lost+" is missing on PostgreSQL 18", "checkpoints_req")
+	wantOutput(t, mustFail(t, "", "upgrade", "retry", p.name, "--accept", lost), "found nothing named")
+	wantOutput(t, mustFail(t, "", "upgrade", "retry", p.name, "--accept-losses"), "lists 1 more")
+	wantOutput(t, mustRun(t, "upgrade", "show", p.name), lost+" is missing on PostgreSQL 18", "checkpoints_req")
 
 	p.exec(admin, "drop function checkpoints")
-	mustRun(t, "major-upgrade", "retry", p.name, "--accept", lost, "--wait", "--timeout=200s")
+	mustRun(t, "upgrade", "retry", p.name, "--accept", lost, "--timeout=200s")
 	awaitUpgrade(t, p.name, model.UpgradeCompleted)
 	waitForResult(t, admin, majorVersion, "18")
 	p.exec(admin, "update item set n = 3")

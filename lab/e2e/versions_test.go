@@ -34,7 +34,7 @@ func installNewest(t *testing.T) (major string) {
 		})
 	}
 	eventually(t, "all hosts have reported version "+major, func() (bool, string) {
-		hosts := toJSON(getJSON[[]api.HostDetail](t, "hosts"))
+		hosts := toJSON(getJSON[[]api.HostDetail](t, "host", "list"))
 		return strings.Count(hosts, strconv.Quote(from)) == len(playgroundHosts), hosts
 	})
 	waitForHosts(t)

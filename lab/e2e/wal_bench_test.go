@@ -18,10 +18,10 @@ func BenchmarkSegmentSize(b *testing.B) {
 			apply(b, manifest(name, 3, fmt.Sprintf("patroni: {initdb: {wal-segsize: '%d'}}", size),
 				"pgctl: {backup: {repository: "+repository+"}}"))
 			waitHealthy(b, name, 2)
-			mustRun(b, "backup", "create", name, "--wait") // joins the first one
+			mustRun(b, "backup", "create", name) // joins the first one
 			w := startWriterAt(b, dsn(b, name))
 			waitForWrites(b, w)
-			mustRun(b, "switchover", name, "--wait")
+			mustRun(b, "switchover", name, "--yes")
 			waitForWrites(b, w)
 			waitHealthy(b, name, 2)
 			gap := w.Report().LongestGap

@@ -79,18 +79,18 @@ func TestWebhooks(t *testing.T) {
 		}
 	}()
 	set := func(url string, args ...string) {
-		out, err := runCLI(url+"\n", append([]string{"webhook", "set", "--url-file", "-"}, args...)...)
+		out, err := runCLI(url+"\n", append([]string{"system", "webhook", "set", "--url-file", "-"}, args...)...)
 		if err != nil || !strings.Contains(out, "whsec_") {
 			t.Fatalf("webhook set: %v\n%s", err, out)
 		}
 	}
 	set("http://"+silent.Addr().String()+"/t0ken", "--installation", "--events", "*")
 	set("http://"+alertmanagerAddress+"/api/v2/alerts", "--team", "acme", "--format", "alertmanager")
-	wantOutput(t, mustFail(t, "", "webhook", "test", "--team", "acme"), "may not reach that address")
-	mustRun(t, "settings", "set", "webhooks.allow", alertmanagerAddress)
+	wantOutput(t, mustFail(t, "", "system", "webhook", "test", "--team", "acme"), "may not reach that address")
+	mustRun(t, "system", "setting", "set", "webhooks.allow", alertmanagerAddress)
 	apply(t, manifest("hooked", 3))
 	waitHealthy(t, "hooked", 2)
-	wantOutput(t, mustRun(t, "webhook", "test", "--team", "acme"), "has accepted the test")
+	wantOutput(t, mustRun(t, "system", "webhook", "test", "--team", "acme"), "has accepted the test")
 	followProblem(t, "hooked")
 	before, _ := activeAlerts()
 	if !strings.Contains(toJSON(before), `"alertname":"webhook.test"`) {
@@ -109,7 +109,7 @@ func TestWebhooks(t *testing.T) {
 	killHost(t, raftLeader(t))
 	startAlertmanager(t, program)
 	eventually(t, "a test ends the backoff", func() (bool, string) {
-		out, err := runCLI("", "webhook", "test", "--team", "acme")
+		out, err := runCLI("", "system", "webhook", "test", "--team", "acme")
 		return err == nil, out
 	})
 	eventually(t, "Alertmanager has each chosen event", func() (bool, string) {
@@ -120,7 +120,7 @@ func TestWebhooks(t *testing.T) {
 			_, old := before[id]
 			a, sent := alerts[id]
 			if want := !old && (e.Severity != model.SeverityInfo || e.Kind == model.EventPrimarySteady); sent != want {
-				return false, fmt.Sprintf("%+v: sent = %t\n%s", e, sent, mustRun(t, "webhook", "list"))
+				return false, fmt.Sprintf("%+v: sent = %t\n%s", e, sent, mustRun(t, "system", "webhook", "list"))
 			}
 			failed = failed || (a.Labels["alertname"] == "primary.failed" && a.Labels["severity"] == "critical" &&
 				a.Labels["team"] == "acme" && a.Labels["cluster"] == "hooked" && a.Annotations["summary"] == e.Message)
@@ -129,14 +129,14 @@ func TestWebhooks(t *testing.T) {
 	})
 
 	eventually(t, "the webhook that hangs says so", func() (bool, string) {
-		hanging := getJSON[[]api.Webhook](t, "webhook", "list")[0]
+		hanging := getJSON[[]api.Webhook](t, "system", "webhook", "list")[0]
 		return hanging.Pending > 0 && strings.Contains(hanging.Error, "did not answer in time"), toJSON(hanging)
 	})
 	metrics := requestWithToken(t, raftLeader(t), createToken(t, "acme", "--team", "acme"), "GET", "/metrics")
 	if !strings.Contains(metrics, `pgctl_webhook_failures{team="acme"} 0`) || strings.Contains(metrics, "_installation") {
 		t.Errorf("the metrics of team acme:\n%s", metrics)
 	}
-	wantOutput(t, mustRun(t, "webhook", "delete", "--installation"), "is deleted")
+	wantOutput(t, mustRun(t, "system", "webhook", "delete", "--installation"), "is deleted")
 }
 
 func TestWebhooksInConsole(t *testing.T) {
@@ -163,7 +163,7 @@ func TestWebhooksInConsole(t *testing.T) {
 	c.confirm("Add it", "")
 	c.Await(`find("pre", "whsec_") && find("tr", "All clusters and hosts").innerText.includes("Nothing sent yet")`)
 
-	open("--token", createToken(t, "olga", "--role", "operator", "--team", "acme"))
+	open("--token-file", createToken(t, "olga", "--role", "operator", "--team", "acme"))
 	c.Await(`find(".empty", "No webhook yet")`)
 	c.press("main", "Add a webhook")
 	c.Await(`$("[name=team]").value == "acme"`)
@@ -174,7 +174,7 @@ func TestWebhooksInConsole(t *testing.T) {
 	c.press("tbody", "Test")
 	c.Await(`find(".notice.bad", "The test has failed") && find("td", "may not reach that address")`)
 	c.Screenshot("webhooks")
-	mustRun(t, "settings", "set", "webhooks.allow", receiver.Listener.Addr().String())
+	mustRun(t, "system", "setting", "set", "webhooks.allow", receiver.Listener.Addr().String())
 	c.press("tbody", "Test")
 	c.Await(`find(".notice.good", "has accepted the test") && find("td", "Working") && find(".badge", "backup.*")`)
 	c.Await(`/\d\d:\d\d/.test($("td.muted").innerText) && !document.body.innerHTML.includes("t0ken")`)
@@ -189,14 +189,14 @@ func TestWebhooksInConsole(t *testing.T) {
 	c.confirm("Delete it", "")
 	c.Await(`find(".notice.good", "is deleted") && find(".empty", "No webhook yet")`)
 
-	open("--token", createToken(t, "eve", "--role", "viewer"))
+	open("--token-file", createToken(t, "eve", "--role", "viewer"))
 	c.Await(`find(".caller", "eve") && find("td", "All clusters and hosts") && !$("main button")`)
 }
 
 // followProblem causes a problem in a cluster of team acme, and finds its code in the status, the metrics and an alert.
 func followProblem(t *testing.T, cluster string) {
 	const code = "failover-paused"
-	mustRun(t, "pause", cluster)
+	mustRun(t, "cluster", "pause", cluster)
 	eventually(t, "Alertmanager has the code of the problem", func() (bool, string) {
 		alerts, _ := activeAlerts()
 		for _, a := range alerts {
@@ -212,5 +212,5 @@ func followProblem(t *testing.T, cluster string) {
 	metrics := requestWithToken(t, raftLeader(t), createToken(t, "scraper", "--team", "acme"), "GET", "/metrics")
 	wantOutput(t, metrics, fmt.Sprintf(`pgctl_cluster_problems{cluster=%q,code=%q,team="acme"} 1`, cluster, code))
 
-	mustRun(t, "resume", cluster)
+	mustRun(t, "cluster", "resume", cluster)
 }

@@ -33,9 +33,9 @@ func mustApply(t *testing.T, text string, flags ...string) string {
 // applyOutsideWindow applies a change that cannot take effect before the window opens.
 func applyOutsideWindow(t *testing.T, text string) string {
 	t.Helper()
-	out := mustFail(t, text, "apply", "-f", "-", "--yes", "--wait")
-	if !strings.Contains(out, "not fully in effect: pending work waits for the maintenance window") {
-		t.Fatalf("apply --wait outside the window:\n%s", out)
+	out, err := runCLI(text, "apply", "-f", "-", "--yes")
+	if !isPending(err) || !strings.Contains(out, "not fully in effect: pending work waits for the maintenance window") {
+		t.Fatalf("apply outside the window: %v\n%s", err, out)
 	}
 	return out
 }
@@ -52,7 +52,7 @@ func TestRestartWaitsForWindow(t *testing.T) {
 	waitForWrites(t, w)
 
 	const both = "shared_buffers: 20MB, max_files_per_process: 900"
-	mustApply(t, windowManifest(t, closed, "shared_buffers: 20MB"))
+	mustApply(t, windowManifest(t, closed, "shared_buffers: 20MB"), "--wait=false")
 	out := applyOutsideWindow(t, windowManifest(t, closed, both))
 	if !strings.Contains(out, "note: planned work waits for the maintenance window") {
 		t.Errorf("the plan omits the window:\n%s", out)
@@ -68,7 +68,7 @@ func TestRestartWaitsForWindow(t *testing.T) {
 	awaitPending()
 	token := createToken(t, "dusk-metrics", "--role", "viewer")
 	eventually(t, "the Raft leader's metrics show the wait", func() (bool, string) {
-		for _, s := range getJSON[api.Servers](t, "servers").Servers {
+		for _, s := range getJSON[api.Servers](t, "system", "raft", "list").Servers {
 			if s.Role == "leader" {
 				out := requestWithToken(t, s.Name, token, "GET", "/metrics")
 				return strings.Contains(out, `pgctl_cluster_maintenance{cluster="dusk",state="window",team="acme"} 1`), out
@@ -76,7 +76,7 @@ func TestRestartWaitsForWindow(t *testing.T) {
 		}
 		return false, "no Raft leader"
 	})
-	if out := mustFail(t, "", "switchover", "dusk"); !strings.Contains(out, "outside its maintenance window") {
+	if out := mustFail(t, "", "switchover", "dusk", "--yes"); !strings.Contains(out, "outside its maintenance window") {
 		t.Errorf("switchover: %s", out)
 	}
 
@@ -104,7 +104,7 @@ func TestRestartWaitsForWindow(t *testing.T) {
 	waitForWrites(t, w)
 
 	// Lowering this limit restarts the primary, and the standby only after it has replayed the change.
-	mustApply(t, windowManifest(t, closed, both+", max_connections: 40"), "--now", "--wait")
+	mustApply(t, windowManifest(t, closed, both+", max_connections: 40"), "--now")
 	waitForSetting(t, "dusk", "max_connections", "40")
 	waitForWrites(t, w)
 	checkNoDataLoss(t, w)
@@ -120,11 +120,11 @@ func checkStandbyFollowsRaisedLimit(t *testing.T, raised string) {
 		return !m.Running, m.Summary
 	})
 	applyOutsideWindow(t, raised)
-	mustRun(t, "pause", "dusk")
+	mustRun(t, "cluster", "pause", "dusk")
 	primary, _ := primaryOf(t, "dusk")
 	killPostmaster(t, "dusk", primary)
 	waitForResult(t, dsn(t, "dusk"), "SELECT current_setting('max_connections')", "50")
-	mustRun(t, "resume", "dusk")
+	mustRun(t, "cluster", "resume", "dusk")
 	waitForSetting(t, "dusk", "max_connections", "50")
 	waitHealthy(t, "dusk", 1)
 }
@@ -145,13 +145,13 @@ func TestRolloutStopsAtFirstFailure(t *testing.T) {
 		}
 		return strings.Join(documents, "\n---\n")
 	}
-	mustRun(t, "settings", "set", "workers", "1")
-	t.Cleanup(func() { mustRun(t, "settings", "set", "workers", "8") })
+	mustRun(t, "system", "setting", "set", "workers", "1")
+	t.Cleanup(func() { mustRun(t, "system", "setting", "set", "workers", "8") })
 	apply(t, all("shared_buffers: 16MB, max_connections: 30"))
 
 	// PostgreSQL refuses this combination only when it starts.
 	out := mustFail(t, all("shared_buffers: 16MB, max_connections: 30, superuser_reserved_connections: 35"),
-		"apply", "-f", "-", "--yes", "--wait")
+		"apply", "-f", "-", "--yes")
 	if !strings.Contains(out, "is held because the same change failed in cluster wave-") {
 		t.Errorf("apply does not report the held clusters:\n%s", out)
 	}
@@ -159,7 +159,7 @@ func TestRolloutStopsAtFirstFailure(t *testing.T) {
 		t.Helper()
 		eventually(t, fmt.Sprint("one cluster has failed and holds back ", held), func() (bool, string) {
 			var failures, waiting []string
-			for _, c := range getJSON[[]api.ClusterStatus](t, "rollout", "list") {
+			for _, c := range getJSON[[]api.ClusterStatus](t, "operation", "list", "--planned") {
 				switch m := c.Maintenance; {
 				case !slices.Contains(names, c.Name):
 				case m.Failure != "" && !m.Running:
@@ -173,7 +173,7 @@ func TestRolloutStopsAtFirstFailure(t *testing.T) {
 		})
 		return failed
 	}
-	mustRun(t, "rollout", "continue", awaitFailure(2))
+	mustChange(t, "operation", "continue", awaitFailure(2))
 	awaitFailure(1)
 	waitForOutput(t, []string{"events", "--audit"}, `{"action":"continue"}`)
 
@@ -221,7 +221,7 @@ func TestArchivingChangesOutsideWindow(t *testing.T) {
 	if task := getJSON[api.Backups](t, "backup", "list", name).Operations; task != nil {
 		t.Errorf("a backup has begun without archiving: %+v", task)
 	}
-	mustRun(t, "rollout", "start", name)
+	mustRun(t, "operation", "start", name, "--yes", "--wait=false")
 	eventually(t, "the first backup follows the restart", func() (bool, string) {
 		state := readBackups(t, name)
 		m := readStatus(t, name).Maintenance
