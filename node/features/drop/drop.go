@@ -98,7 +98,8 @@ func (d Deps) drop(ctx context.Context, instance model.Instance, kind, name stri
 	return err
 }
 
-// try fails if the drop would. DROP DATABASE cannot be rolled back, so of its obstacles only clients are found.
+// try fails if the drop would. DROP DATABASE cannot be rolled back, so a database is only looked up. Its
+// sessions are no obstacle yet: PostgreSQL waits for them, and a pooler closes its unused ones meanwhile.
 func try(ctx context.Context, conn *pgx.Conn, kind, name string) error {
 	if kind == "role" {
 		tx, err := conn.Begin(ctx)
@@ -109,19 +110,12 @@ func try(ctx context.Context, conn *pgx.Conn, kind, name string) error {
 		return errors.Join(err, tx.Rollback(ctx))
 	}
 
-	var exists, used bool
-	err := conn.QueryRow(ctx, `select exists (select from pg_database where datname = $1),
-		exists (select from pg_stat_activity where datname = $1 and backend_type = 'client backend'
-			and `+control.ClientFilterSQL+`)`, name).Scan(&exists, &used)
-	switch {
-	case err != nil:
-		return err
-	case !exists:
+	var exists bool
+	err := conn.QueryRow(ctx, "select exists (select from pg_database where datname = $1)", name).Scan(&exists)
+	if err == nil && !exists {
 		return errMissing
-	case used:
-		return model.Errorf(model.CodeRefused, "database %q is being accessed by other users", name)
 	}
-	return nil
+	return err
 }
 
 // describeMissing says that there is no such database or role and, if PostgreSQL answers, names a similar one.
@@ -170,7 +164,7 @@ func (d Deps) origin(ctx context.Context, cluster *model.Cluster, kind, name str
 func explain(err error) error {
 	pgErr, ok := errors.AsType[*pgconn.PgError](err)
 	switch {
-	case err == nil, errors.Is(err, errMissing), model.CodeOf(err) == model.CodeRefused:
+	case err == nil, errors.Is(err, errMissing):
 		return err
 	case !ok:
 		return model.Errorf(model.CodeUnavailable, "the outcome is unknown: %w", err)
