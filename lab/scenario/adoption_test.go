@@ -252,12 +252,12 @@ func TestAdoptionWithVIPManager(t *testing.T) {
 
 	p.underWrites(virtualIP+":5432", p.adopt)
 	edited := strings.Replace(p.output("show", "shop", "--manifest"), "work_mem: 9MB", "work_mem: 11MB", 1)
-	p.mustRun("apply", "-f", p.write("shop.yaml", edited+"  enableConnectionPooler: true\n"), "--wait")
+	p.mustRun("apply", "-f", p.write("shop.yaml", edited+"  enableConnectionPooler: true\n"))
 	for _, h := range p.members {
 		p.on(h, "sed", "-i", "s|^pg1-path=.*|pg1-path=/var/lib/pgctl/pgdata/shop|", "/etc/pgbackrest.conf")
 	}
 	p.dba(p.primary(), "pgbackrest", "backup")
-	p.underWrites(virtualIP+":5432", func() { p.mustRun("switchover", "shop", "--wait") })
+	p.underWrites(virtualIP+":5432", func() { p.mustRun("switchover", "shop", "--yes") })
 	p.wantPgctl()
 
 	p.underWrites(virtualIP+":5432", p.release)

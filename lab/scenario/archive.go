@@ -19,7 +19,7 @@ const (
 	// recoveryScript starts the recovery of a backup with all later WAL, as described in docs/guides/total-loss.md. $0 is
 	// the cluster name, $1 its OS user and $2 the ID of the backup.
 	recoveryScript = `pgctl backup extract ` + hosts.Repository + ` $0 ` + backupDir + ` \
-	--key ` + backupKeyFile + ` --backup $2 --all-wal
+	--backup-key-file ` + backupKeyFile + ` --backup $2 --all-wal
 cd ` + backupDir + `
 chown -R $1 .
 runuser -u $1 -- ` + pgBinDir + `pg_ctl -D $PWD -l log start`

@@ -42,7 +42,7 @@ func TestFailoverCost(t *testing.T) {
 			o := startBuild(t, build)
 			manifest := fmt.Sprintf(overloadManifest, clusterNames(1)[0])
 			manifest = strings.Replace(manifest, "parameters: {", "parameters: {"+harness.QueryLogParameters+", ", 1)
-			o.pgctl(manifest, "apply", "-f", "-", "--wait")
+			o.pgctl(manifest, "apply", "-f", "-")
 			o.measureFailovers(costRun{logged: true}, costRun{logged: true, writing: true})
 		})
 		t.Run(build+" many", func(t *testing.T) {
@@ -66,14 +66,20 @@ type costRun struct {
 	logged  bool // queries are counted in the log, which distorts the CPU time
 }
 
-// startBuild starts hosts with the "current" or the "baseline" build.
-func startBuild(t *testing.T, build string) *overload {
-	if binary := os.Getenv("PGCTL_LAB_BASELINE"); build == "baseline" && binary == "" {
-		t.Skip("PGCTL_LAB_BASELINE is not set")
-	} else if build == "baseline" {
-		t.Setenv("PGCTL_LAB_BINARY", binary)
+// startBuild starts hosts with the "current" or the "baseline" build. The current command line drives both.
+func startBuild(t *testing.T, name string) *overload {
+	if name == "current" {
+		return newOverload(t)
 	}
-	return newOverload(t)
+
+	baseline := os.Getenv("PGCTL_LAB_BASELINE")
+	if baseline == "" {
+		t.Skip("PGCTL_LAB_BASELINE is not set")
+	}
+	t.Setenv("PGCTL_LAB_BINARY", baseline)
+	o := newOverload(t)
+	o.binary = build(t, "cmd/pgctl")
+	return o
 }
 
 func (o *overload) number(variable string, fallback int) int {
@@ -88,7 +94,7 @@ func (o *overload) measureFailovers(runs ...costRun) {
 	for n, run := range runs {
 		leader, host := o.leaderAndOther()
 		if len(o.primariesOn(host)) == 0 { // there is only one cluster
-			o.pgctl("", "switchover", clusterNames(1)[0], "--to", o.shell(host, "ls /var/lib/pgctl/instances"), "--wait")
+			o.pgctl("", "switchover", clusterNames(1)[0], "--to", o.shell(host, "ls /var/lib/pgctl/instances"), "--yes")
 			o.awaitHealthy()
 		}
 

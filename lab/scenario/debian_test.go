@@ -3,7 +3,6 @@ package scenario_test
 import (
 	"context"
 	"crypto/tls"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -18,6 +17,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/output"
 	"github.com/pgctl/pgctl/internal/writer"
 	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/lab/hosts"
@@ -70,7 +70,7 @@ func (w *workstation) up(names ...string) {
 func TestReplaceDebian12With13(t *testing.T) {
 	w := newMixedLab(t, hosts.Bookworm, hosts.Trixie, hosts.Bookworm, hosts.Trixie, hosts.Bookworm, hosts.Trixie)
 	both := manifest("shop") + latvian + "---\n" + manifest("bank") + latvian
-	w.mustRun("apply", "-f", w.write("both.yaml", both), "--wait")
+	w.mustRun("apply", "-f", w.write("both.yaml", both))
 	w.mustSQL("bank", words+"create unique index by_word on word (w)")
 	w.mustSQL("shop", words+`create index by_word on word (w); create index by_range on word using brin (w);
 		create table plain (w text); insert into plain values ('a'), (U&'\A7CB');
@@ -82,17 +82,17 @@ func TestReplaceDebian12With13(t *testing.T) {
 
 	_, last := w.primaryOf("bank")
 	listed := append(slices.DeleteFunc([]string{"h1", "h3", "h5"}, func(h string) bool { return h == last }), last)
-	w.mustRun("settings", "set", "servers.timeout", "5s") // uptime required of a new voter
+	w.mustRun("system", "setting", "set", "servers.timeout", "5s") // uptime required of a new voter
 	for range 3 {
 		h := listed[0]
 		listed = append(listed, "h"+string(h[1]+1))
 		w.up(listed...)
 		listed = listed[1:]
 		if h == last {
-			w.mustRun("host", "drain", h)
+			w.mustRun("host", "drain", h, "--yes", "--wait=false")
 			w.overrideForUniqueIndex("bank", last)
 		}
-		w.mustRun("host", "drain", h, "--wait")
+		w.mustRun("host", "drain", h, "--yes")
 		w.shell(h, "systemctl disable --now pgctl pgctl-guard")
 		w.poll(slowly, "the removal of "+h, func() error {
 			if out, err := w.run("host", "remove", h); err != nil {
@@ -145,7 +145,7 @@ func (w *workstation) overrideForUniqueIndex(cluster, host string) {
 	})
 	w.Log(w.run("status", cluster))
 	w.poll(slowly, "a switchover to be refused", func() error {
-		out, err := w.run("switchover", cluster, "--to", s.Collations[0].Instance)
+		out, err := w.run("switchover", cluster, "--to", s.Collations[0].Instance, "--yes", "--wait=false")
 		if err == nil || !strings.Contains(out, "could admit duplicates until it has rebuilt app.public.by_word") {
 			return fmt.Errorf("%v: %s", err, out)
 		}
@@ -154,7 +154,7 @@ func (w *workstation) overrideForUniqueIndex(cluster, host string) {
 	if _, now := w.primaryOf(cluster); now != host {
 		w.Fatalf("the primary of %s has moved to %s", cluster, now)
 	}
-	w.mustRun("switchover", cluster, "--allow-collation-change", "--wait")
+	w.mustRun("switchover", cluster, "--allow-collation-change", "--yes")
 }
 
 // TestFailoverToDebian13AndBack lets a unique index admit a duplicate after a failover, and returns to Debian 12 while
@@ -163,7 +163,7 @@ func TestFailoverToDebian13AndBack(t *testing.T) {
 	w := newMixedLab(t, hosts.Bookworm, hosts.Trixie)
 	shop := manifest("shop") + "    parameters: {max_prepared_transactions: '2', max_standby_streaming_delay: '-1'}\n" +
 		latvian
-	w.mustRun("apply", "-f", w.write("shop.yaml", shop), "--wait")
+	w.mustRun("apply", "-f", w.write("shop.yaml", shop))
 	original, host := w.primaryOf("shop")
 	if host != "h1" {
 		t.Fatalf("the first primary is on %s", host)
@@ -218,7 +218,7 @@ func TestFailoverToDebian13AndBack(t *testing.T) {
 		return len(s.Collations) == 1 && s.Collations[0].Instance == original && s.Health == api.LevelDegraded
 	})
 	w.wantSQL("shop", unfound, "0")
-	w.mustRun("switchover", "shop", "--to", original, "--allow-collation-change", "--wait")
+	w.mustRun("switchover", "shop", "--to", original, "--allow-collation-change", "--yes")
 	w.awaitStatus("shop", "to be repaired on Debian 12", func(s api.StatusResponse) bool {
 		return len(s.Collations) == 2 && s.Primary == original && !primary(s).Mismatch
 	})
@@ -257,7 +257,7 @@ func (w *workstation) output(args ...string) string {
 func (w *workstation) primaryOf(cluster string) (instance, host string) {
 	w.Helper()
 	var detail api.ClusterDetail
-	if err := json.Unmarshal([]byte(w.output("show", cluster, "-o", "json")), &detail); err != nil {
+	if err := output.Unmarshal([]byte(w.output("show", cluster, "-o", "json")), &detail); err != nil {
 		w.Fatal(err)
 	}
 	return harness.Primary(detail)
@@ -268,7 +268,7 @@ func (w *workstation) awaitStatus(cluster, what string, ok func(api.StatusRespon
 	w.poll(slowly, cluster+" "+what, func() error {
 		out, _ := w.command("status", cluster, "-o", "json").Output() // it fails unless the cluster is healthy
 		s = (api.StatusResponse{})
-		if json.Unmarshal(out, &s) != nil || !ok(s) {
+		if output.Unmarshal(out, &s) != nil || !ok(s) {
 			_ = harness.Sleep(w.Context(), time.Second)
 			return fmt.Errorf("%s", out)
 		}
@@ -284,7 +284,7 @@ func (w *workstation) mustSQL(cluster, sql string) string {
 	if err != nil {
 		w.Fatal(err)
 	}
-	address.User = url.UserPassword("app", strings.TrimSpace(w.output("password", cluster, "app")))
+	address.User = url.UserPassword("app", strings.TrimSpace(w.output("role", "password", cluster, "app")))
 	config, err := pgconn.ParseConfig(address.String())
 	if err != nil {
 		w.Fatal(err)
@@ -317,8 +317,8 @@ func (w *workstation) wantSQL(cluster, sql, want string) {
 func (w *workstation) wantMetric(prefix string, hosts ...string) {
 	w.Helper()
 	var token api.NewToken
-	out := w.output("token", "create", "metrics", "--role", "viewer", "-o", "json")
-	if err := json.Unmarshal([]byte(out), &token); err != nil {
+	out := w.output("access", "token", "create", "metrics", "--role", "viewer", "-o", "json")
+	if err := output.Unmarshal([]byte(out), &token); err != nil {
 		w.Fatal(err)
 	}
 	client := http.Client{Transport: &http.Transport{

@@ -155,9 +155,9 @@ func (r *run) victimServes(ctx context.Context) error {
 func (r *run) verifyDiskNamed(ctx context.Context, state model.DiskState) error {
 	sentence := model.DiskFault{State: state}.Describe(r.victim.host.Name)
 	for command, want := range map[string]string{
-		"status": sentence, "servers": sentence, "doctor": sentence, "hosts": "disk-" + string(state),
+		"status": sentence, "system raft list": sentence, "doctor": sentence, "host list": "disk-" + string(state),
 	} {
-		out, err := r.pgctl(ctx, command) // status and doctor fail
+		out, err := r.pgctl(ctx, strings.Fields(command)...) // status and doctor fail
 		out += errorText(err)
 		if !strings.Contains(out, want) {
 			return fmt.Errorf("pgctl %s does not say %q:\n%s", command, want, out)

@@ -30,8 +30,8 @@ func nearlyFillDisks(ctx context.Context, r *run) error {
 	return errors.Join(
 		r.waitForOutput(ctx, []string{"status"}, "degraded", disk, cause),
 		r.waitForOutput(ctx, []string{"doctor"}, disk, cause),
-		r.waitForOutput(ctx, []string{"advise", r.cluster}, disk, cause),
-		r.waitForOutput(ctx, []string{"hosts"}, "MiB 9"),
+		r.waitForOutput(ctx, []string{"cluster", "advise", r.cluster}, disk, cause),
+		r.waitForOutput(ctx, []string{"host", "list"}, "MiB 9"),
 		r.waitForOutput(ctx, []string{"host", "show", r.before.primary.host.Name}, cause, "data", "pgctl's reserve"),
 		r.expectOnlyWarnings(ctx),
 	)
@@ -39,7 +39,7 @@ func nearlyFillDisks(ctx context.Context, r *run) error {
 
 // waitForOutput repeats a command until it prints all texts, whatever its exit status.
 func (r *run) waitForOutput(ctx context.Context, args []string, texts ...string) error {
-	return r.poll(ctx, fmt.Sprintf("pgctl %s to print %q", args[0], texts), func(ctx context.Context) error {
+	return r.poll(ctx, fmt.Sprintf("pgctl %s to print %q", args, texts), func(ctx context.Context) error {
 		out, err := r.pgctl(ctx, args...)
 		printed := strings.Join(strings.Fields(fmt.Sprint(out, err)), " ")
 		for _, text := range texts {

@@ -26,7 +26,7 @@ func TestUpSetsUpDNS(t *testing.T) {
 		w.shellAt(h.Address.String(), "true") // records the host key
 	}
 	w.mustRunSSH("up", "-f", w.write("hosts.yaml", list))
-	w.mustRun("apply", "-f", w.write("shop.yaml", manifest("shop")), "--wait")
+	w.mustRun("apply", "-f", w.write("shop.yaml", manifest("shop")))
 
 	const name = "shop.acme.db.example.org"
 	var primary []string
@@ -43,11 +43,12 @@ func TestUpSetsUpDNS(t *testing.T) {
 			return err
 		})
 	}
-	dsn := strings.TrimSpace(w.mustRun("dsn", "shop", "--sslrootcert", w.write("root.crt", w.mustRun("ca"))))
+	ca := w.write("root.crt", w.mustRun("access", "certificate", "ca"))
+	dsn := strings.TrimSpace(w.mustRun("dsn", "shop", "--sslrootcert", ca))
 	if !strings.Contains(dsn, "@"+name+":") || !strings.Contains(dsn, "verify-full") {
 		t.Fatalf("connection string: %s", dsn)
 	}
-	password := strings.TrimSpace(w.mustRun("password", "shop", "app"))
+	password := strings.TrimSpace(w.mustRun("role", "password", "shop", "app"))
 	w.poll(time.Minute, "a verified connection", func() error {
 		psql := lab.ClientCommand(t.Context(), "psql", "-Xc", "select", dsn+"&hostaddr="+primary[0])
 		psql.Env = append(psql.Environ(), "PGPASSWORD="+password)

@@ -38,11 +38,11 @@ func TestExtensionPackages(t *testing.T) {
 
 	const jobs = `{apiVersion: acid.zalan.do/v1, kind: postgresql, metadata: {name: jobs}, spec: {numberOfInstances: 1,
   postgresql: {version: "15", parameters: {shared_preload_libraries: pg_cron}}, volume: {size: 1Gi}}}`
-	w.mustRun("apply", "-f", w.write("jobs.yaml", jobs), "--wait")
+	w.mustRun("apply", "-f", w.write("jobs.yaml", jobs))
 	if out := w.mustRun("host", "show", "h3"); !strings.Contains(out, "jobs-0") {
 		t.Errorf("the cluster is not on h3:\n%s", out)
 	}
-	out, err := w.run("move", "jobs-0", "--to", "h1", "--yes")
+	out, err := w.run("instance", "move", "jobs-0", "--to-host", "h1", "--yes")
 	if err == nil || !strings.Contains(out, "has no library pg_cron") {
 		t.Errorf("a move to a host without the extension: %v\n%s", err, out)
 	}

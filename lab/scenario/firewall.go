@@ -61,7 +61,7 @@ func behindFirewall(rule string, then fault) fault {
 }
 
 func expectRefusedSwitchover(ctx context.Context, r *run) error {
-	_, err := r.pgctl(ctx, "switchover", r.cluster, "--to", r.victim.name, "--wait")
+	_, err := r.pgctl(ctx, "switchover", r.cluster, "--to", r.victim.name, "--yes")
 	if err == nil {
 		return errors.New("the switchover has succeeded")
 	}

@@ -216,7 +216,7 @@ func (o *overload) restoreHost(leader, host hosts.Host) {
 	o.must(o.lab.Start(o.Context(), host))
 	o.shell(leader, "systemctl restart pgctl") // it would keep a standby that fails again waiting for a minute
 	o.awaitHealthy()
-	o.pgctl("", "rebalance", "--yes")
+	o.pgctl("", "host", "rebalance", "--yes")
 	o.awaitHealthy()
 }
 

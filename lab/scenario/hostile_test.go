@@ -50,8 +50,8 @@ func TestHostileTeam(t *testing.T) {
 	before := kB("RssAnon")
 	l.attackAsSuperuser()
 	stop := l.attackAsOperator()
-	l.pgctl("", "backup", "create", "bank", "--wait")
-	l.pgctl(fmt.Sprintf(overloadManifest, "branch"), "apply", "-f", "-", "--wait")
+	l.pgctl("", "backup", "create", "bank")
+	l.pgctl(fmt.Sprintf(overloadManifest, "branch"), "apply", "-f", "-")
 	attacked := l.measureFailovers()
 	growth := (kB("VmHWM") - kB("RssFile") - before) / 1000
 	stop()
@@ -91,7 +91,7 @@ func (l *hostile) prepare() {
 	for _, name := range []string{"rogue1", "rogue2", "rogue3"} {
 		all += rogueManifest(name, "")
 	}
-	l.pgctl(all, "apply", "-f", "-", "--wait")
+	l.pgctl(all, "apply", "-f", "-")
 	for _, name := range []string{"bank", "rogue1", "rogue2", "rogue3"} {
 		l.awaitBackup(name)
 	}
@@ -144,7 +144,7 @@ func (l *hostile) measureFailovers() (gaps []time.Duration) {
 		l.must(err)
 		for _, i := range detail.Instances {
 			if primary, _ := harness.Primary(detail); i.Host == host.Name && i.Name != primary {
-				l.pgctl("", "switchover", "bank", "--to", i.Name)
+				l.pgctl("", "switchover", "bank", "--to", i.Name, "--yes", "--wait=false")
 			}
 		}
 		awaitBank()
@@ -169,7 +169,7 @@ func (l *hostile) measureFailovers() (gaps []time.Duration) {
 func (l *hostile) attackAsSuperuser() {
 	for _, name := range []string{"rogue1", "rogue2"} {
 		l.program(name, "kill -STOP "+l.sql(name, "select pid from pg_stat_activity where backend_type = 'archiver'"))
-		l.pgctl("", "backup", "create", name)
+		l.pgctl("", "backup", "create", name, "--wait=false")
 	}
 	own := filepath.Dir(l.sql("rogue3", "show data_directory"))
 	out := l.program("rogue3", "find "+own+" -maxdepth 2 -type f -writable ! -name postmaster.pid -print "+

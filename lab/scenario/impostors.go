@@ -100,12 +100,12 @@ func restoreAcrossUnmount(ctx context.Context, r *run) error {
 	}
 
 	const name = "unshared"
-	_, err := r.pgctl(ctx, "restore", r.cluster, "--to-time", target, "--as", name, "--wait")
+	_, err := r.pgctl(ctx, "clone", r.cluster, name, "--to-time", target)
 	out, readErr := r.pgctl(ctx, "psql", name, "-U", "app", "-d", "app", "--", "-Atc", "table unshared")
 	if readErr == nil && strings.TrimSpace(out) != "42" {
 		readErr = fmt.Errorf("the restored table has %q", out)
 	}
-	_, deleteErr := r.pgctl(ctx, "delete", name, "--confirm", name, "--keep", "0s")
+	_, deleteErr := r.pgctl(ctx, "delete", name, "--confirm", name, "--keep", "0s", "--wait=false")
 	return errors.Join(err, readErr, deleteErr)
 }
 

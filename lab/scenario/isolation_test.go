@@ -65,13 +65,13 @@ func TestIsolation(t *testing.T) {
 	l.checkBackupPriority("bank")
 
 	// Backups, drills and restores work all the same.
-	l.pgctl("", "backup", "create", "bank", "--logical", "--wait")
-	l.pgctl("", "restore", "thief", "--confirm", "thief", "--to-lsn", l.restorePoint("thief"), "--wait")
-	l.pgctl("", "restore", "thief", "--confirm", "thief", "--undo", "--wait")
+	l.pgctl("", "backup", "create", "bank", "--logical")
+	l.pgctl("", "restore", "thief", "--confirm", "thief", "--to-lsn", l.restorePoint("thief"))
+	l.pgctl("", "restore", "thief", "--confirm", "thief", "--revert")
 	unsaved := fmt.Sprintf(tenantManifest, "unsaved", "", model.Quorum)
-	l.pgctl(strings.Replace(unsaved, sharedRepository, "none", 1), "apply", "-f", "-", "--wait")
+	l.pgctl(strings.Replace(unsaved, sharedRepository, "none", 1), "apply", "-f", "-")
 	l.create("saved", "clone: {cluster: unsaved}") // a live copy
-	l.pgctl("", "backup", "verify", "bank", "--wait")
+	l.pgctl("", "backup", "verify", "bank")
 	l.create("branch", "clone: {cluster: bank}")
 	l.create("heir", "clone: {cluster: shared}")
 	l.mustFail("branch", "ls "+sharedRepository+"/bank", "Permission denied")
@@ -104,7 +104,7 @@ func TestIsolation(t *testing.T) {
 func (l tenants) checkBackupPriority(name string) {
 	archiver := l.sql(name, "select pid from pg_stat_activity where backend_type = 'archiver'")
 	l.shell(l.host, "kill -STOP "+archiver)
-	l.pgctl("", "backup", "create", name)
+	l.pgctl("", "backup", "create", name, "--wait=false")
 	unit := "pgctl-task@" + name + "-0.scratch"
 	job := ""
 	l.poll("the backup of "+name, func(context.Context) error {
@@ -164,7 +164,7 @@ func (l tenants) create(name, more string) {
 	if name == "guarded" {
 		mode = model.Lease
 	}
-	l.pgctl(fmt.Sprintf(tenantManifest, name, more, mode), "apply", "-f", "-", "--wait")
+	l.pgctl(fmt.Sprintf(tenantManifest, name, more, mode), "apply", "-f", "-")
 }
 
 func (l tenants) purge(name string) {

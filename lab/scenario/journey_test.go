@@ -46,7 +46,7 @@ func TestJourney(t *testing.T) {
 	w.mustRunSSH("up", "-f", list, "--binary", older)
 	added := w.mustRunSSH("host", "add", addressOf("h6"), "--dc", "c", "--binary", older)
 	w.checkShown("docs/guides/hosts.md", "pgctl host add admin@10.0.1.14 --dc fra1 --label disk=nvme", added)
-	w.mustRun("apply", "-f", w.write("shop.yaml", manifest("shop")), "--wait")
+	w.mustRun("apply", "-f", w.write("shop.yaml", manifest("shop")))
 	t.Logf("from six bare hosts to a cluster in %.1f s", time.Since(start).Seconds())
 	w.testUpgrade()
 	start = time.Now()
@@ -55,7 +55,7 @@ func TestJourney(t *testing.T) {
 	}
 	t.Logf("pgctl up without changes: %.1f s", time.Since(start).Seconds())
 	mail := w.testStoragePool(manifest("mail"))
-	w.mustRun("apply", "-f", w.write("more.yaml", manifest("bank")+"---\n"+mail), "--wait")
+	w.mustRun("apply", "-f", w.write("more.yaml", manifest("bank")+"---\n"+mail))
 
 	const keysOf = "find /srv /var/lib/pgctl -name pgdata -prune -o -name server.key -exec sha256sum {} +"
 	servers := w.shellAll(keysOf)
@@ -75,7 +75,7 @@ func TestJourney(t *testing.T) {
 	w.testPostgresUpgrade(filepath.Join(lab.SharedDir(), "newer"))
 
 	for _, cluster := range []string{"mail", "shop", "bank"} {
-		w.mustRun("delete", cluster, "--confirm", cluster, "--wait", "--keep", "1s")
+		w.mustRun("delete", cluster, "--confirm", cluster, "--keep", "1s")
 		if cluster == "mail" { // mail needs the storage pool on h1
 			w.testRemoveServer()
 		}
@@ -109,7 +109,7 @@ func (w *workstation) testStoragePool(manifest string) string {
 		w.Errorf("want changes on three of six hosts:\n%s", out)
 	}
 	manifest = strings.Replace(manifest, "size: 1Gi", "size: 1Gi, storageClass: big", 1)
-	w.mustRun("apply", "-f", w.write("mail.yaml", manifest), "--wait")
+	w.mustRun("apply", "-f", w.write("mail.yaml", manifest))
 	for _, h := range []string{"h1", "h3", "h5"} {
 		found := w.shell(h, "ls "+pool+"/instances; ls /srv/pgctl/instances")
 		if !strings.HasPrefix(found, "mail-") || strings.Count(found, "mail-") != 1 {
@@ -163,11 +163,11 @@ func (w *workstation) testDataCenterLoss() {
 func (w *workstation) rotateKeys() {
 	w.Helper()
 	for _, key := range []string{"ca", "secret", "gossip"} {
-		w.mustRun("keys", "rotate", key)
+		w.mustRun("access", "key", "rotate", key)
 	}
-	before := w.mustRun("keys", "list")
+	before := w.mustRun("access", "key", "list")
 	out := w.mustRunSSH("up")
-	if after := w.mustRun("keys", "list"); after != before {
+	if after := w.mustRun("access", "key", "list"); after != before {
 		w.Errorf("the keys were\n%s\nand are\n%s\nafter pgctl up:\n%s", before, after, out)
 	}
 }
@@ -206,18 +206,18 @@ func (w *workstation) testUpgrade() {
 	before := w.shellAll(binary)
 	running := w.shellAll(servers)
 	stopWriter := w.startWriter("shop")
-	w.mustRunSSH("upgrade")
+	w.mustRunSSH("system", "upgrade")
 	next := w.shellAll(binary)
 	for i, now := range next {
 		if now == before[i] {
 			w.Errorf("the binary on h%d was not replaced", i+1)
 		}
 	}
-	w.checkShown("docs/guides/upgrading-pgctl.md", "pgctl upgrade --rollback", w.mustRunSSH("upgrade", "--rollback"))
+	w.checkShown("docs/guides/upgrading-pgctl.md", "pgctl system rollback", w.mustRunSSH("system", "rollback"))
 	if now := w.shellAll(binary); now != before {
 		w.Errorf("the binary was not rolled back on all hosts: %s", now)
 	}
-	w.mustRunSSH("upgrade")
+	w.mustRunSSH("system", "upgrade")
 	if now := w.shellAll(binary); now != next {
 		w.Errorf("the second upgrade did not replace all binaries: %s", now)
 	}
@@ -275,7 +275,7 @@ func (w *workstation) testPostgresUpgrade(dir string) {
 	w.Helper()
 	w.shellAll(w.packNewer("postgresql-15", dir))
 	stopWriter := w.startWriter("shop")
-	w.mustRunSSH("upgrade", "--postgres")
+	w.mustRunSSH("upgrade", "minor")
 	report := stopWriter()
 	w.Logf("PostgreSQL upgrade: writes paused for %s", report.LongestGap.Round(time.Millisecond))
 	if report.LongestGap > 10*time.Second {
@@ -296,8 +296,8 @@ func (w *workstation) testRemoveServer() {
 	const left = "systemctl show -p NRestarts -p ActiveState --value pgctl; " +
 		"find /etc/pgctl /srv/pgctl -maxdepth 1 -name secret.key"
 	before := w.shell("h1", left)
-	w.mustRun("settings", "set", "servers.timeout", "5s") // uptime required of a new voter
-	w.mustRun("host", "drain", "h1", "--wait")
+	w.mustRun("system", "setting", "set", "servers.timeout", "5s") // uptime required of a new voter
+	w.mustRun("host", "drain", "h1", "--yes")
 	w.poll(time.Minute, "h1 to delete the secret key", func() error {
 		if out := w.shell("h1", left); strings.Contains(out, "secret.key") {
 			return fmt.Errorf("found %q", out)
@@ -317,7 +317,7 @@ func (w *workstation) testRemoveServer() {
 	if out := w.mustRunSSH("up", "-f", w.write("five.yaml", list)); strings.Count(out, "nothing") != 5 {
 		w.Errorf("pgctl up made changes after h1 was removed:\n%s", out)
 	}
-	if out := w.mustRunSSH("upgrade"); !strings.Contains(out, "nothing to do") { // uses the last hosts file
+	if out := w.mustRunSSH("system", "upgrade"); !strings.Contains(out, "nothing to do") { // uses the last hosts file
 		w.Errorf("upgrade of up-to-date hosts:\n%s", out)
 	}
 }

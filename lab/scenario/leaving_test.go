@@ -66,17 +66,17 @@ func TestLeaving(t *testing.T) {
 	}
 
 	shop := strings.Replace(manifest("shop"), "Instances: 3", "Instances: 2", 1) + leavingSpec
-	w.mustRun("apply", "-f", w.write("shop.yaml", shop), "--wait")
+	w.mustRun("apply", "-f", w.write("shop.yaml", shop))
 	const primary = "h1"
 	if _, host := w.primaryOf("shop"); host != primary {
-		w.mustRun("switchover", "shop", "--wait")
+		w.mustRun("switchover", "shop", "--yes")
 		w.awaitStatus("shop", "to be healthy", func(s api.StatusResponse) bool { return s.Settled() })
 	}
 	onBoth("install -d -m 700 -o $(ls /run/pgctl-sockets) /var/lib/pgctl/space")
 	w.shell(primary, `psql -h /run/pgctl -p 5432 -U pgctl app \
 		-c "create tablespace space location '/var/lib/pgctl/space'" \
 		-c "create table gold tablespace space as select 42 as bars; grant all on gold to app"`)
-	asApp := "PGPASSWORD=" + strings.TrimSpace(w.output("password", "shop", "app")) +
+	asApp := "PGPASSWORD=" + strings.TrimSpace(w.output("role", "password", "shop", "app")) +
 		" psql -XAtq 'host=10.77.1.100 port=5432 user=app sslmode=verify-full sslrootcert=/root/ca.pem' -c "
 	const inodes = "find /var/lib/pgctl -path '*/pgdata/global/pg_control' -printf '%i '"
 	before := onBoth("cp /etc/pgctl/tls/ca.pem /root; " + inodes)

@@ -47,7 +47,7 @@ func TestTokenLogin(t *testing.T) {
 		list += fmt.Sprintf("  - {name: %s, address: %s}\n", name, h.Address)
 	}
 	w.mustRunSSH("up", "-f", w.write("hosts.yaml", list))
-	w.mustRun("apply", "-f", w.write("shop.yaml", manifest("shop")), "--wait")
+	w.mustRun("apply", "-f", w.write("shop.yaml", manifest("shop")))
 	for _, setting := range [][2]string{
 		{"teams_api_url", provider.String()},
 		{"teams.interval", "1s"},
@@ -55,12 +55,13 @@ func TestTokenLogin(t *testing.T) {
 		{"oidc.issuer", provider.String()},
 		{"oidc.client_id", issuer.ClientID},
 	} {
-		w.mustRun("settings", "set", setting[0], setting[1])
+		w.mustRun("system", "setting", "set", setting[0], setting[1])
 	}
-	w.poll(time.Minute, "the team's members", func() error { return w.prints("ann", "team", "list") })
+	w.poll(time.Minute, "the team's members", func() error { return w.prints("ann", "access", "team", "list") })
 
 	ann := newWorkstation(t, containerTestbed{lab}, binary)
-	login := ann.command("login", "10.77.1.11", "--oidc", "--ca", ann.write("ca.pem", w.mustRun("ca")))
+	ca := ann.write("ca.pem", w.mustRun("access", "certificate", "ca"))
+	login := ann.command("context", "login", "10.77.1.11", "--oidc", "--ca", ca)
 	stderr, _ := login.StderrPipe()
 	if err := login.Start(); err != nil {
 		t.Fatal(err)
@@ -75,7 +76,7 @@ func TestTokenLogin(t *testing.T) {
 	if err := login.Wait(); err != nil {
 		t.Fatal(err)
 	}
-	ann.checkShown("docs/guides/access.md", "pgctl login 10.0.0.11 --oidc", printed.String())
+	ann.checkShown("docs/guides/access.md", "pgctl context login 10.0.0.11 --oidc", printed.String())
 
 	psql := func(query string) []string { return []string{"psql", "shop", "--", "-Atc", query} }
 	whoAmI := psql("SELECT 'I am ' || current_user")

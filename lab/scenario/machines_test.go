@@ -2,7 +2,6 @@ package scenario_test
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"net"
 	"net/url"
@@ -14,6 +13,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/output"
 	"github.com/pgctl/pgctl/internal/writer"
 	"github.com/pgctl/pgctl/lab/harness"
 )
@@ -151,7 +151,7 @@ func (m machines) powerOff(names ...string) (powerOn func()) {
 // apply applies a manifest and waits for it to take effect.
 func (m machines) apply(manifest string) {
 	m.Helper()
-	m.mustRun("apply", "-f", m.write("cluster.yaml", manifest), "--yes", "--wait", "--timeout", machineTimeout.String())
+	m.mustRun("apply", "-f", m.write("cluster.yaml", manifest), "--yes", "--timeout", machineTimeout.String())
 }
 
 func (m machines) detail(cluster string) (detail api.ClusterDetail) {
@@ -162,7 +162,7 @@ func (m machines) detail(cluster string) (detail api.ClusterDetail) {
 			return err
 		}
 		detail = api.ClusterDetail{}
-		return json.Unmarshal(out, &detail)
+		return output.Unmarshal(out, &detail)
 	})
 	return detail
 }
@@ -185,7 +185,7 @@ func (m machines) movePrimary(cluster, host string) {
 	m.Helper()
 	for _, i := range m.detail(cluster).Instances {
 		if i.Host == host && m.primary(cluster) != host {
-			m.mustRun("switchover", cluster, "--to", i.Name, "--wait")
+			m.mustRun("switchover", cluster, "--to", i.Name, "--yes")
 		}
 	}
 	m.awaitHealthy()
@@ -195,7 +195,7 @@ func (m machines) dsn(cluster string) string {
 	m.Helper()
 	address, err := url.Parse(strings.TrimSpace(m.mustRun("dsn", cluster, "--driver", "pgx", "--user", "app")))
 	m.must(err)
-	address.User = url.UserPassword("app", strings.TrimSpace(m.mustRun("password", cluster, "app")))
+	address.User = url.UserPassword("app", strings.TrimSpace(m.mustRun("role", "password", cluster, "app")))
 	return address.String()
 }
 

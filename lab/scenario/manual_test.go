@@ -45,14 +45,14 @@ func TestManualInstallation(t *testing.T) {
 	run(operatorDir, installBlock(t, "pgctl://operator/alice"))
 	run(operatorDir, "cat >config.toml <<'END'\n"+installBlock(t, "[contexts.prod]")+"END\n")
 	w.poll(time.Minute, "the daemon", func() error {
-		_, err := w.tryShell(addressOf("h1"), script(operatorDir, "pgctl hosts | grep db-1"))
+		_, err := w.tryShell(addressOf("h1"), script(operatorDir, "pgctl host list | grep db-1"))
 		return err
 	})
-	rotated := run(operatorDir, "pgctl keys rotate ca --ca-from .")
-	w.checkShown(installPage, "pgctl keys rotate ca --ca-from DIR", rotated)
+	rotated := run(operatorDir, "pgctl access key rotate ca --ca-from .")
+	w.checkShown(installPage, "pgctl access key rotate ca --ca-from DIR", rotated)
 
 	shop := strings.Replace(manifest("shop"), "Instances: 3", "Instances: 1", 1)
-	run(operatorDir, "pgctl apply -f - --wait <<'END'\n"+shop+"END\n")
+	run(operatorDir, "pgctl apply -f - <<'END'\n"+shop+"END\n")
 	run(operatorDir, "pgctl psql shop -- -c 'create table orders ()'")
 }
 

@@ -36,7 +36,7 @@ func TestMinorUpgrade(t *testing.T) {
 	feed += "    parameters:\n      wal_level: logical\n"
 	opens := time.Now().UTC().Add(6 * time.Hour).Format("15:04")
 	shop := manifest("shop") + "  maintenanceWindows: ['" + opens + "-" + opens + "']\n"
-	w.mustRun("apply", "-f", w.write("both.yaml", feed+"---\n"+shop), "--wait")
+	w.mustRun("apply", "-f", w.write("both.yaml", feed+"---\n"+shop))
 	inFeed := func(sql string) string { // only one host has the cluster, which got the first port
 		return onAll("psql -XAt -h /run/pgctl -p 5432 -U pgctl postgres -c \"" + sql + "\" 2>&1 || true")
 	}
@@ -45,14 +45,14 @@ func TestMinorUpgrade(t *testing.T) {
 	onAll(w.packNewer("postgresql-15", filepath.Join(lab.SharedDir(), "newer")))
 
 	ssh := []string{"--yes", "--ssh-config", filepath.Join(w.home, "ssh-config")}
-	out, err := w.run(append([]string{"upgrade", "--postgres"}, ssh...)...)
+	out, err := w.run(append([]string{"upgrade", "minor"}, ssh...)...)
 	if err == nil || !strings.Contains(out, `feed: slot cdc uses "own_plugin"`) || w.shell("h1", version) != before {
 		t.Fatalf("the upgrade was not refused before any change: %v\n%s", err, out)
 	}
 	feed += "      output_plugin_libraries: pgoutput, own_plugin\n"
-	w.mustRun("apply", "-f", w.write("feed.yaml", feed), "--wait")
-	out = w.mustRunSSH("upgrade", "--postgres")
-	w.checkShown("docs/guides/maintenance.md", "pgctl upgrade --postgres", out)
+	w.mustRun("apply", "-f", w.write("feed.yaml", feed))
+	out = w.mustRunSSH("upgrade", "minor")
+	w.checkShown("docs/guides/maintenance.md", "pgctl upgrade minor", out)
 	if !strings.Contains(out, "shop: waits for the maintenance") {
 		t.Errorf("the upgrade does not say that shop waits:\n%s", out)
 	}
@@ -74,16 +74,16 @@ func TestMinorUpgrade(t *testing.T) {
 	}
 	stopWriter := w.startWriter("shop")
 	leader := ""
-	for line := range strings.Lines(w.mustRun("servers")) {
+	for line := range strings.Lines(w.mustRun("system", "raft", "list")) {
 		if strings.Contains(line, "leader") {
 			leader = strings.Fields(line)[0]
 			break
 		}
 	}
-	w.mustRun("rollout", "start", "shop")
+	w.mustRun("operation", "start", "shop", "--yes", "--wait=false")
 	w.shell(leader, "systemctl restart pgctl")
 	w.poll(3*time.Minute, "the rollout to finish", func() error {
-		if out, err := w.run("rollout", "list"); err != nil || !strings.Contains(out, "nothing is pending") {
+		if out, err := w.run("operation", "list", "--planned"); err != nil || !strings.Contains(out, "nothing is pending") {
 			return fmt.Errorf("%v: %s", err, out)
 		}
 		return nil
@@ -106,7 +106,7 @@ func TestPgBouncerUpgrade(t *testing.T) {
 		shop := strings.Replace(manifest("shop"), "Instances: 3", "Instances: 1", 1) +
 			"  maintenanceWindows: ['" + opens.Format("15:04-") + opens.Add(time.Hour).Format("15:04") + "']\n" +
 			"  enableConnectionPooler: true\n"
-		w.mustRun("apply", "-f", w.write("shop.yaml", shop), "--wait")
+		w.mustRun("apply", "-f", w.write("shop.yaml", shop))
 	}
 	runs := func(want string) error {
 		got := strings.TrimSpace(w.shell("h1", "readlink /proc/$(pgrep -x pgbouncer)/exe || true"))
@@ -120,11 +120,11 @@ func TestPgBouncerUpgrade(t *testing.T) {
 	started := w.mustSQL("shop", "select pg_postmaster_start_time()")
 
 	w.shell("h1", w.packNewer("pgbouncer", filepath.Join(lab.SharedDir(), "newer")))
-	out := w.mustRunSSH("upgrade", "--postgres")
+	out := w.mustRunSSH("upgrade", "minor")
 	if err := runs(binary + " (deleted)"); err != nil || !strings.Contains(out, "the pooler on h1 waits") {
 		t.Fatalf("outside the window: %v\n%s", err, out)
 	}
-	w.mustRunSSH("upgrade", "--postgres", "--now")
+	w.mustRunSSH("upgrade", "minor", "--now")
 	w.poll(time.Minute, "the requested restart", func() error { return runs(binary) })
 
 	w.shell("h1", "apt-get install -qy --reinstall pgbouncer")

@@ -70,9 +70,9 @@ func (r *run) waitUntilSettled(ctx context.Context) error {
 }
 
 func backUpAndVerify(ctx context.Context, r *run) error {
-	if _, err := r.pgctl(ctx, "backup", "create", r.cluster, "--wait"); err != nil {
+	if _, err := r.pgctl(ctx, "backup", "create", r.cluster); err != nil {
 		return err
 	}
-	_, err := r.pgctl(ctx, "backup", "verify", r.cluster, "--wait")
+	_, err := r.pgctl(ctx, "backup", "verify", r.cluster)
 	return err
 }

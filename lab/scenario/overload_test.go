@@ -67,7 +67,7 @@ func TestOverload(t *testing.T) {
 		for _, m := range plan.Moves {
 			moved = append(moved, m.Cluster)
 		}
-		o.pgctl("", "rebalance", "--yes")
+		o.pgctl("", "host", "rebalance", "--yes")
 		o.expectPrimaries(count/3, count/3, count/3)
 		return moved
 	})
@@ -169,7 +169,7 @@ func (o *overload) create(names []string) string {
 	for _, name := range names {
 		fmt.Fprintf(&manifests, overloadManifest, name)
 	}
-	return o.pgctl(manifests.String(), "apply", "-f", "-", "--wait")
+	return o.pgctl(manifests.String(), "apply", "-f", "-")
 }
 
 // apply is like create, and checks the output.
@@ -178,7 +178,7 @@ func (o *overload) apply(names []string) {
 	out := o.create(names)
 	for _, name := range names {
 		if !strings.Contains(out, name+": "+name+"-0 is primary") {
-			o.Errorf("apply --wait did not report that %s is ready", name)
+			o.Errorf("apply did not report that %s is ready", name)
 		}
 	}
 }

@@ -16,7 +16,7 @@ import (
 )
 
 // TestPackage sets up an installation without a workstation: it installs the Debian package on each host,
-// runs pgctl init on the first and pgctl join on the others.
+// runs pgctl host init on the first and pgctl host join on the others.
 func TestPackage(t *testing.T) {
 	requireFullLab(t)
 	t.Parallel()
@@ -30,15 +30,15 @@ func TestPackage(t *testing.T) {
 
 	const home = "export HOME=/root; "
 	output := w.shell("h1",
-		home+"echo correct horse >phrase; pgctl init --dc a --yes --passphrase-file phrase </dev/null")
-	w.checkShown(installPage, "pgctl init --dc fra1", output)
-	found := regexp.MustCompile(`pgctl join (\S+ --ca-fingerprint \w+)`).FindStringSubmatch(output)
+		home+"echo correct horse >phrase; pgctl host init --dc a --yes --passphrase-file phrase </dev/null")
+	w.checkShown(installPage, "pgctl host init --dc fra1", output)
+	found := regexp.MustCompile(`pgctl host join (\S+ --ca-fingerprint \w+)`).FindStringSubmatch(output)
 	if found == nil {
-		t.Fatalf("pgctl init printed no join command:\n%s", output)
+		t.Fatalf("pgctl host init printed no join command:\n%s", output)
 	}
-	token := strings.TrimSpace(w.shell("h1", home+"pgctl token create join --role admin --expires 1h 2>/dev/null"))
+	token := strings.TrimSpace(w.shell("h1", home+"pgctl access token create join --role admin --expires 1h 2>/dev/null"))
 	join := func(dc, token string) string {
-		return "echo " + token + " | pgctl join " + found[1] + " --dc " + dc + " --yes 2>&1"
+		return "echo " + token + " | pgctl host join " + found[1] + " --dc " + dc + " --yes 2>&1"
 	}
 	out := w.shell("h2", join("a", "pgctl_wrong")+" || test -e /etc/pgctl || echo untouched")
 	if !strings.Contains(out, "unknown token") || !strings.Contains(out, "untouched") {
@@ -50,11 +50,11 @@ func TestPackage(t *testing.T) {
 		t.Errorf("second join:\n%s", out)
 	}
 
-	w.shell("h1", home+"pgctl apply -f - --wait <<'END'\n"+manifest("shop")+"END\n")
+	w.shell("h1", home+"pgctl apply -f - <<'END'\n"+manifest("shop")+"END\n")
 	w.poll(time.Minute, "three Raft servers", func() error {
-		out := w.shell("h1", home+"pgctl servers")
+		out := w.shell("h1", home+"pgctl system raft list")
 		if !strings.Contains(out, "h1") || !strings.Contains(out, "h2") || !strings.Contains(out, "h3") {
-			return fmt.Errorf("pgctl servers printed:\n%s", out)
+			return fmt.Errorf("pgctl system raft list printed:\n%s", out)
 		}
 		return nil
 	})

@@ -1,7 +1,6 @@
 package scenario_test
 
 import (
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/http/httputil"
@@ -17,6 +16,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/output"
 	"github.com/pgctl/pgctl/internal/s3test"
 	"github.com/pgctl/pgctl/lab/hosts"
 )
@@ -42,20 +42,20 @@ func TestTwoFilesAndTwoCommands(t *testing.T) {
 	}
 
 	w.checkShown(productionPage, "pgctl up -f hosts.yaml", w.mustRunSSH("up", "-f", w.write("hosts.yaml", list)))
-	w.checkShown(productionPage, "pgctl apply -f orders.yaml --wait",
-		w.mustRun("apply", "-f", w.write("orders.yaml", orders), "--yes", "--wait"))
+	w.checkShown(productionPage, "pgctl apply -f orders.yaml",
+		w.mustRun("apply", "-f", w.write("orders.yaml", orders), "--yes"))
 	w.checkVirtualIP()
 	w.awaitFindings("alerts")
 	w.setUpAlerts(lab)
 	w.awaitFindings()
 	w.checkOtherOutputs()
 	w.checkModes(list)
-	w.mustRun("restore", "orders", "--as", "copy", "--wait")
+	w.mustRun("clone", "orders", "copy")
 	if got := w.query("copy", "select count(*) from numbers"); got != "1" {
 		t.Errorf("the restored copy has %s rows, want 1", got)
 	}
 	w.awaitFindings("cluster-backups", "cluster-health") // the copy has one instance and no repository
-	w.mustRun("delete", "copy", "--confirm", "copy", "--keep", "0s")
+	w.mustRun("delete", "copy", "--confirm", "copy", "--keep", "0s", "--wait=false")
 	w.checkUpOnlyAdds(list, orders)
 	w.checkUnmountedHost(list)
 
@@ -76,8 +76,8 @@ func (w *workstation) checkOtherOutputs() {
 		w.Fatal(err)
 	}
 	other := w.write("pgctl", string(binary)+"\n") // it has another checksum
-	w.checkShown("docs/guides/upgrading-pgctl.md", "pgctl upgrade --dry-run",
-		w.mustRunSSH("upgrade", "--dry-run", "--binary", other))
+	w.checkShown("docs/guides/upgrading-pgctl.md", "pgctl system upgrade --dry-run",
+		w.mustRunSSH("system", "upgrade", "--dry-run", "--binary", other))
 }
 
 // setUpAlerts gives the installation a webhook whose receiver is in the clients' network.
@@ -91,8 +91,8 @@ func (w *workstation) setUpAlerts(lab *hosts.Lab) {
 	w.Cleanup(func() { _ = receiver.Close() })
 
 	file := w.write("url.txt", fmt.Sprintf("http://%s:9000", lab.Client().Address))
-	w.mustRun("webhook", "set", "--installation", "--url-file", file)
-	w.mustRun("webhook", "test", "--installation")
+	w.mustRun("system", "webhook", "set", "--installation", "--url-file", file)
+	w.mustRun("system", "webhook", "test", "--installation")
 }
 
 // hardenHosts gives sudo a strict umask and closes the data directories. It also follows the advice for a noexec mount.
@@ -139,7 +139,7 @@ func (w *workstation) checkVirtualIP() {
 	if err != nil || address.Hostname() != "10.77.1.100" {
 		w.Fatalf("the connection string names %v (%v), want the first virtual IP", address, err)
 	}
-	address.User = url.UserPassword("app", strings.TrimSpace(w.mustRun("password", "orders", "app")))
+	address.User = url.UserPassword("app", strings.TrimSpace(w.mustRun("role", "password", "orders", "app")))
 	config, err := pgx.ParseConfig(address.String())
 	if err != nil {
 		w.Fatal(err)
@@ -169,7 +169,7 @@ func (w *workstation) awaitFindings(want ...string) {
 	w.poll(time.Minute, fmt.Sprint("the findings ", want), func() error {
 		out, err := w.command("doctor", "-o", "json").Output()
 		var checkup api.Checkup
-		if problem := json.Unmarshal(out, &checkup); problem != nil {
+		if problem := output.Unmarshal(out, &checkup); problem != nil {
 			return fmt.Errorf("%w, %w", err, problem)
 		}
 		var got []string
@@ -190,7 +190,7 @@ func (w *workstation) awaitFindings(want ...string) {
 func (w *workstation) checkUpOnlyAdds(list, orders string) {
 	state := func() string {
 		kits, _ := filepath.Glob(w.home + "/.config/pgctl/prod/kit-*.age")
-		return fmt.Sprint(len(kits), " kits\n", w.mustRun("settings", "list"), w.mustRun("vip", "pool", "list"),
+		return fmt.Sprint(len(kits), " kits\n", w.mustRun("system", "setting", "list"), w.mustRun("system", "vip", "list"),
 			w.mustRun("secret", "get", "backup-key", "AGE_SECRET_KEY", "--team", "acme"),
 			w.mustRun("secret", "get", "snapshot-key", "AGE_SECRET_KEY", "--installation"))
 	}
@@ -210,8 +210,8 @@ func (w *workstation) checkUpOnlyAdds(list, orders string) {
 	w.mustRun("apply", "-f", other, "--dry-run")
 	w.awaitFindings()
 	kits, _ := filepath.Glob(w.home + "/.config/pgctl/prod/kit-*.age")
-	w.mustRun("backup", "recover", filepath.Join(w.testbed.(containerTestbed).SharedDir(), "backups"),
-		"--kit", kits[0], "--dry-run") // the kit from before the first cluster opens the snapshots
+	w.mustRun("system", "recover", filepath.Join(w.testbed.(containerTestbed).SharedDir(), "backups"),
+		"--kit-file", kits[0], "--dry-run") // the kit from before the first cluster opens the snapshots
 }
 
 // checkUnmountedHost plans to add a host that has a directory of its own in place of the repository.
@@ -231,7 +231,7 @@ func (w *workstation) checkLateDefaults(lab *hosts.Lab, orders string) {
 	list := w.listHosts(4)
 	w.mustRunSSH("up", "-f", list)
 	file := w.write("orders.yaml", strings.Replace(orders, "numberOfInstances: 3", "numberOfInstances: 1", 1))
-	w.mustRun("apply", "-f", file, "--yes", "--wait")
+	w.mustRun("apply", "-f", file, "--yes")
 	old := []string{"alerts", "cluster-access", "cluster-backups", "cluster-health", "cluster-tuning"}
 	w.awaitFindings(append(old, "default-address", "default-backups", "default-networks", "default-tuning",
 		"recovery-kit", "servers", "snapshots")...)
@@ -289,12 +289,11 @@ func TestUpWithS3(t *testing.T) {
 
 	export("", "", "")
 	_, orders := documentedFiles(t, lab)
-	w.mustRun("apply", "-f", w.write("orders.yaml", strings.Replace(orders, "Instances: 3", "Instances: 1", 1)),
-		"--yes", "--wait")
+	w.mustRun("apply", "-f", w.write("orders.yaml", strings.Replace(orders, "Instances: 3", "Instances: 1", 1)), "--yes")
 	// The other checks include a snapshot, a current kit, a backup and a drill.
 	w.awaitFindings("alerts", "cluster-access", "cluster-health", "default-address", "default-networks", "servers")
 	kits, _ := filepath.Glob(w.home + "/.config/pgctl/prod/kit-*.age")
-	if out := w.mustRun("backup", "recover", "--kit", kits[0], "--dry-run"); !strings.Contains(out, "backup-s3") {
+	if out := w.mustRun("system", "recover", "--kit-file", kits[0], "--dry-run"); !strings.Contains(out, "backup-s3") {
 		t.Errorf("the kit alone does not open a snapshot with the team's credentials:\n%s", out)
 	}
 	w.mustRunSSH("up", "-f", list) // it needs no credentials again

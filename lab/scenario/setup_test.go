@@ -122,12 +122,12 @@ func TestSetupFailures(t *testing.T) {
 		t.Fatalf("final pgctl up: %v\n%s", err, out)
 	}
 
-	w.mustRun("apply", "-f", w.write("shop.yaml", manifest("shop")), "--wait")
+	w.mustRun("apply", "-f", w.write("shop.yaml", manifest("shop")))
 	if out, err := w.run("host", "remove", "h3"); err == nil ||
 		!strings.Contains(out, "daemon on h3 is still running") {
 		t.Errorf("removing a running host: %v\n%s", err, out)
 	}
-	w.mustRun("host", "drain", "h3") // no other host can take its instance
+	w.mustRun("host", "drain", "h3", "--yes", "--wait=false") // no other host can take its instance
 	time.Sleep(3 * time.Second)
 	if out := w.mustRun("host", "show", "h3"); !strings.Contains(out, "shop-") {
 		t.Errorf("the drain removed an instance without a replacement:\n%s", out)

@@ -1,7 +1,6 @@
 package scenario_test
 
 import (
-	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -14,6 +13,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/output"
 	"github.com/pgctl/pgctl/lab/hosts"
 	"github.com/pgctl/pgctl/lab/transcript"
 	"github.com/pgctl/pgctl/model"
@@ -46,7 +46,7 @@ func TestRecoveryOnNewHosts(t *testing.T) {
 	if kept, _ := filepath.Glob(w.home + "/.config/pgctl/prod-lost-*/keys.age"); len(kept) != 1 {
 		t.Errorf("the old keys are not kept: %v", kept)
 	}
-	command := []string{"backup", "recover", repository, "--kit", kit}
+	command := []string{"system", "recover", repository, "--kit-file", kit}
 	t.Log(w.mustRun(append(command, "--dry-run")...))
 	w.checkRecovery(command, before, "2")
 	w.insertAndSave(3)
@@ -55,7 +55,7 @@ func TestRecoveryOnNewHosts(t *testing.T) {
 	w = newWorkstation(t, containerTestbed{lab}, binary)
 	w.mustRunSSH("up", "-f", w.listHosts(5), "--reinitialize")
 	w.checkRecovery(command, before, "3")
-	w.mustRun("restore", "shop", "--to-time", earlier, "--as", "shop-old", "--wait")
+	w.mustRun("clone", "shop", "shop-old", "--to-time", earlier)
 	if got := w.query("shop-old", "select count(*) from numbers"); got != "1" {
 		t.Errorf("a restore to before both losses has %s rows, want 1", got)
 	}
@@ -99,13 +99,14 @@ func (w *workstation) prepareForLoss(kit string) {
 	const repository = hosts.SharedMount + "/backups"
 	w.mustRun("secret", "set", "snapshot-key", "--installation",
 		"--from-file", "AGE_SECRET_KEY="+w.write("snapshot.key", key.String()))
-	w.mustRun("settings", "set", "snapshot_repository", `{"url": "`+repository+`", "encryptionSecret": "snapshot-key"}`)
-	w.mustRun("settings", "set", "backup_repository", repository)
-	added := w.mustRun("vip", "pool", "add", "fra", "10.77.1.100-10.77.1.120")
-	w.checkShown("docs/guides/virtual-ips.md", "pgctl vip pool list", added+w.mustRun("vip", "pool", "list"))
+	w.mustRun("system", "setting", "set", "snapshot_repository",
+		`{"url": "`+repository+`", "encryptionSecret": "snapshot-key"}`)
+	w.mustRun("system", "setting", "set", "backup_repository", repository)
+	added := w.mustRun("system", "vip", "add", "fra", "10.77.1.100-10.77.1.120")
+	w.checkShown("docs/guides/virtual-ips.md", "pgctl system vip list", added+w.mustRun("system", "vip", "list"))
 	apply := func(name, extra string) {
 		text := strings.Replace(manifest(name), "numberOfInstances: 3", "numberOfInstances: 1", 1) + extra
-		w.mustRun("apply", "-f", w.write("cluster.yaml", strings.Replace(text, "1Gi", "100Mi", 1)), "--yes", "--wait")
+		w.mustRun("apply", "-f", w.write("cluster.yaml", strings.Replace(text, "1Gi", "100Mi", 1)), "--yes")
 	}
 	const primary = "  enableMasterLoadBalancer: true\n"
 	apply("shop", "")
@@ -118,16 +119,16 @@ func (w *workstation) prepareForLoss(kit string) {
 		}
 		return nil
 	})
-	w.mustRun("backup", "create", "analytics", "--wait")
-	w.mustRun("backup", "create", "shop", "--wait")
+	w.mustRun("backup", "create", "analytics")
+	w.mustRun("backup", "create", "shop")
 	w.rotateKeys()
-	w.mustRun("backup", "kit", kit)
+	w.mustRun("system", "kit", kit)
 }
 
 func (w *workstation) getJSON(into any, args ...string) {
 	w.Helper()
 	out, err := w.command(append(args, "-o", "json")...).Output()
-	if err != nil || json.Unmarshal(out, into) != nil {
+	if err != nil || output.Unmarshal(out, into) != nil {
 		w.Fatalf("pgctl %v: %v\n%s", args, err, out)
 	}
 }
@@ -158,7 +159,7 @@ func (w *workstation) query(cluster, sql string) string {
 func (w *workstation) insertAndSave(n int) string {
 	w.query("shop", fmt.Sprintf("create table if not exists numbers (n int); insert into numbers values (%d)", n))
 	at := time.Now()
-	w.mustRun("backup", "create", "shop", "--wait")
+	w.mustRun("backup", "create", "shop")
 	changed := time.Now()
 	w.mustRun("secret", "set", "marker", fmt.Sprint("N=", n))
 	w.poll(time.Minute, "a snapshot", func() error {
@@ -187,7 +188,7 @@ func (w *workstation) expectRefusal(want string, args ...string) {
 
 func (w *workstation) checkRecovery(command []string, before []model.Reservation, rows string) {
 	w.Helper()
-	out := w.mustRun(append(command, "--wait")...)
+	out := w.mustRun(command...)
 	if w.Log(out); !strings.Contains(out, "last commit") || strings.Contains(out, "initdb") {
 		w.Error("recover does not name the last commit, or speaks of initdb")
 	}

@@ -51,12 +51,12 @@ func TestUndoOnHosts(t *testing.T) {
 	if err != nil || len(list.Changes) != 1 {
 		t.Fatalf("%+v %v", list, err)
 	}
-	l.pgctl("", append(strings.Fields(list.Changes[0].UndoCommand("bank"))[1:], "--wait")...)
+	l.pgctl("", strings.Fields(list.Changes[0].UndoCommand("bank"))[1:]...)
 	if bars := bank.sql("bank", "select count(*) from gold"); bars != "1000000" {
 		t.Errorf("%s bars are back", bars)
 	}
 
-	l.pgctl("", "restore", "bank", "--as", "copy", "--thin", "--wait")
+	l.pgctl("", "clone", "bank", "copy", "--thin")
 	clone := l.on("copy")
 	if bars := clone.sql("copy", "delete from gold where bar > 7", "select count(*) from gold"); bars != "7" {
 		t.Errorf("the clone has %s bars", bars)

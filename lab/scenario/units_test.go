@@ -42,7 +42,7 @@ func testBoot(w *workstation) {
 	// pgctl up has installed this locale, which the root file system lacks.
 	const spec = "numberOfInstances: 1\n  patroni: {initdb: {locale: en_US.UTF-8}}"
 	shop := w.write("shop.yaml", strings.Replace(manifest("shop"), "numberOfInstances: 3", spec, 1))
-	w.mustRun("apply", "-f", shop, "--wait")
+	w.mustRun("apply", "-f", shop)
 	const server, unit = "pgrep -o -x postgres", "systemctl list-units --quiet --all 'pgctl-postgres@*'"
 	before := w.shell("h1", server)
 	w.shell("h1", "rm "+older+" && systemctl daemon-reload && systemctl restart pgctl")

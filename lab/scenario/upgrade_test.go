@@ -50,7 +50,7 @@ func TestMajorUpgradeInSandbox(t *testing.T) {
 	l.isolate(true)
 	text := strings.NewReplacer("Instances: 1", "Instances: 3", `"15"`, `"16"`).
 		Replace(fmt.Sprintf(tenantManifest, "bank", "", model.Quorum))
-	l.pgctl(text, "apply", "-f", "-", "--wait")
+	l.pgctl(text, "apply", "-f", "-")
 	// check commits on the primary, and then reads the version and the rows.
 	check := func(want string) {
 		t.Helper()
@@ -70,7 +70,7 @@ func TestMajorUpgradeInSandbox(t *testing.T) {
 	check("16 42")
 	l.sql("bank", "update gold set bars = 43")
 
-	l.pgctl(strings.Replace(text, `"16"`, `"18"`, 1), "apply", "-f", "-", "--yes", "--wait")
+	l.pgctl(strings.Replace(text, `"16"`, `"18"`, 1), "apply", "-f", "-", "--yes")
 	check("18 43")
 	if u, user := l.cluster("bank").Status.Upgrade, l.sql("bank", "create temp table id (name text)",
 		"copy id from program 'id -un'", "table id"); !u.In(model.UpgradeCompleted) || !u.Link ||
@@ -83,15 +83,15 @@ func TestMajorUpgradeInSandbox(t *testing.T) {
 		t.Errorf("no standby has linked its files: %+v", events.Events)
 	}
 	l.sql("bank", "update gold set bars = 44")
-	l.pgctl("", "major-upgrade", "rollback", "bank", "--confirm", "bank", "--wait")
+	l.pgctl("", "upgrade", "rollback", "bank", "--confirm", "bank")
 	check("16 43")
 
 	text = strings.NewReplacer(`"16"`, `"18"`, "pgctl: {", "pgctl: {upgrade: {method: logical}, ").Replace(text)
-	l.pgctl(text, "apply", "-f", "-", "--yes", "--wait")
-	l.pgctl("", "cutover", "bank")
+	l.pgctl(text, "apply", "-f", "-", "--yes")
+	l.pgctl("", "upgrade", "cutover", "bank", "--yes")
 	check("18 43")
 	l.sql("bank", "update gold set bars = 45")
-	l.pgctl("", "major-upgrade", "rollback", "bank", "--confirm", "bank", "--wait")
+	l.pgctl("", "upgrade", "rollback", "bank", "--confirm", "bank")
 	check("16 45")
 }
 

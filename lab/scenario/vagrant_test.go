@@ -78,7 +78,7 @@ func (m machines) install() {
 	}
 	m.mustRunSSH("up", "-f", m.write("hosts.yaml", list))
 	if _, err := os.Stat("/dev/kvm"); err != nil {
-		m.mustRun("settings", "set", "failover.host_timeout", "5s")
+		m.mustRun("system", "setting", "set", "failover.host_timeout", "5s")
 	}
 	m.apply(shopWith(""))
 	m.startLoad("shop").verify()
@@ -259,5 +259,5 @@ func (m machines) checkNFS() {
 	if missing, err := l.MissingAt(m.Context(), m.dsn("copy")); err != nil || len(missing) > 0 {
 		m.Errorf("the restored cluster lacks the acknowledged rows %v (%v)", missing, err)
 	}
-	m.mustRun("delete", "copy", "--confirm", "copy", "--wait", "--keep", "1s")
+	m.mustRun("delete", "copy", "--confirm", "copy", "--keep", "1s")
 }

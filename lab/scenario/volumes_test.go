@@ -112,7 +112,7 @@ func TestVolumes(t *testing.T) {
 
 func (l pooledLab) put(c pooledCluster) string {
 	l.Helper()
-	return l.pgctl(c.manifest(), "apply", "-f", "-", "--yes", "--wait")
+	return l.pgctl(c.manifest(), "apply", "-f", "-", "--yes")
 }
 
 // on returns the helpers of TestIsolation for the host of a cluster's primary.
@@ -187,12 +187,12 @@ func (l pooledLab) checkCopies() {
 	if dirs := l.shell(l.lab.Hosts()[0], "ls /var/lib/pgctl/volumes/bank-0/pgctl/instances/bank-0"); len(dirs) != 8 {
 		l.Errorf("the instance did not keep its incarnation: %s", dirs)
 	}
-	l.pgctl("", "reinit", "bank", "bank-0", "--wait")
+	l.pgctl("", "instance", "reinit", "bank-0", "--yes")
 	l.verify("bank", w)
 
 	l.put(pooledCluster{name: "branch", size: "1Gi", dataCenters: "c", volume: walVolume, more: "clone: {cluster: bank}"})
 	check("branch")
-	l.pgctl("", "restore", "bank", "--confirm", "bank", "--to-lsn", l.on("bank").restorePoint("bank"), "--wait")
+	l.pgctl("", "restore", "bank", "--confirm", "bank", "--to-lsn", l.on("bank").restorePoint("bank"))
 	check("bank")
 	l.purge("bank", "branch")
 }
@@ -225,7 +225,7 @@ func (l pooledLab) checkGrowth() {
 	shop.size = "4Gi"
 	shop.volume = ""
 	l.put(shop)
-	l.must(checkSize(l.detail("shop"), 4<<30)) // --wait has waited for it
+	l.must(checkSize(l.detail("shop"), 4<<30)) // apply has waited for it
 	report := l.verify("shop", w)
 	if report.Unknown > 0 || l.detail("shop").Leadership.Epoch != before.Leadership.Epoch {
 		l.Errorf("%d writes failed, or the primary changed", report.Unknown)

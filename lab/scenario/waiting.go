@@ -180,7 +180,7 @@ func namesMissingApplication(ctx context.Context, r *run) error {
 	}
 	clients, err := r.api.Clients(ctx, r.cluster)
 	if err != nil || clients.Failover == nil {
-		return errors.Join(err, errors.New("pgctl clients shows no failover"))
+		return errors.Join(err, errors.New("pgctl client list shows no failover"))
 	}
 
 	for _, a := range clients.Failover.Applications {
@@ -189,7 +189,7 @@ func namesMissingApplication(ctx context.Context, r *run) error {
 		}
 	}
 	if len(want) > 0 {
-		return fmt.Errorf("pgctl clients lacks %v: %+v", want, clients.Failover.Applications)
+		return fmt.Errorf("pgctl client list lacks %v: %+v", want, clients.Failover.Applications)
 	}
 	return nil
 }

@@ -1,7 +1,6 @@
 package scenario_test
 
 import (
-	"encoding/json"
 	"fmt"
 	"os"
 	"slices"
@@ -10,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/output"
 	"github.com/pgctl/pgctl/lab/hosts"
 )
 
@@ -31,17 +31,17 @@ func TestTwoDataCenters(t *testing.T) {
 
 	shop := strings.Replace(manifest("shop"), "Instances: 3", "Instances: 4", 1) +
 		"  pgctl: {durability: {acrossDataCenters: true}, placement: {primaryDataCenter: b}}\n"
-	w.mustRun("apply", "-f", w.write("shop.yaml", shop), "--wait")
+	w.mustRun("apply", "-f", w.write("shop.yaml", shop))
 	a := []string{"h1", "h2"}
 	b := []string{"h3", "h4"}
 	w.wantPrimaryOn(b)
 
 	stopWriter := w.startWriter("shop")
-	w.mustRun("restart", "shop", "--rolling", "--wait")
+	w.mustRun("restart", "shop", "--rolling", "--yes")
 	w.wantPrimaryOn(b)
-	w.mustRun("rebalance", "--evacuate", "b", "--yes")
+	w.mustRun("host", "rebalance", "--evacuate", "b", "--yes")
 	w.wantPrimaryOn(a)
-	w.mustRun("rebalance", "--end-evacuation", "--yes")
+	w.mustRun("host", "rebalance", "--end-evacuation", "--yes")
 
 	for _, center := range [][]string{b, a} {
 		w.wantPrimaryOn(center)
@@ -82,7 +82,7 @@ func (w *workstation) wantPrimaryOn(names []string) {
 	w.poll(3*time.Minute, "every loss to be harmless", func() error {
 		var predicted api.WhatIf
 		out, _ := w.command("whatif", "-o", "json").Output() // it fails while a server is starting
-		if err := json.Unmarshal(out, &predicted); err != nil {
+		if err := output.Unmarshal(out, &predicted); err != nil {
 			return err
 		}
 

@@ -152,7 +152,7 @@ func (w *workstation) startWriter(cluster string, futureHosts ...string) (stopWr
 	for _, h := range futureHosts {
 		address.Host += "," + addressOf(h) + ":" + address.Port()
 	}
-	address.User = url.UserPassword("app", strings.TrimSpace(w.mustRun("password", cluster, "app")))
+	address.User = url.UserPassword("app", strings.TrimSpace(w.mustRun("role", "password", cluster, "app")))
 	client, err := writer.Start(w.Context(), writer.Config{
 		DSN: address.String(), Connections: 4, Interval: 20 * time.Millisecond, Dial: w.Dial,
 		ConnectTimeout: time.Second, WriteTimeout: 2 * time.Second,

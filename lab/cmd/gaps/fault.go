@@ -39,7 +39,7 @@ var faults = map[string]fault{
 }
 
 func switchOver(ctx context.Context, p *playground, _ topology) error {
-	_, err := p.pgctl(ctx, "", "switchover", p.cluster)
+	_, err := p.pgctl(ctx, "", "switchover", p.cluster, "--yes", "--wait=false")
 	return err
 }
 
@@ -84,7 +84,7 @@ func crashOnce(ctx context.Context, p *playground) error {
 // moveToRaftLeader switches the primary over to the Raft leader's host.
 func moveToRaftLeader(ctx context.Context, p *playground) error {
 	var servers api.Servers
-	if err := p.getJSON(ctx, &servers, "servers"); err != nil {
+	if err := p.getJSON(ctx, &servers, "system", "raft", "list"); err != nil {
 		return err
 	}
 	s, err := p.observe(ctx)
@@ -93,7 +93,7 @@ func moveToRaftLeader(ctx context.Context, p *playground) error {
 	}
 
 	if host := harness.RaftLeader(servers.Servers); host != "" && host != s.host {
-		_, err = p.pgctl(ctx, "", "switchover", p.cluster, "--to", s.instances[host], "--wait")
+		_, err = p.pgctl(ctx, "", "switchover", p.cluster, "--to", s.instances[host], "--yes")
 	}
 	return err
 }

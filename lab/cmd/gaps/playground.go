@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/url"
@@ -14,6 +13,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/output"
 	"github.com/pgctl/pgctl/internal/writer"
 	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/model"
@@ -100,7 +100,7 @@ func (p *playground) pgctl(ctx context.Context, input string, args ...string) (s
 func (p *playground) getJSON(ctx context.Context, answer any, args ...string) error {
 	return harness.Poll(ctx, waitTimeout, strings.Join(args, " "), func(context.Context) error {
 		out, err := p.pgctl(ctx, "", append(args, "-o", "json")...)
-		if json.Unmarshal([]byte(out), answer) == nil { // pgctl status exits non-zero for an unhealthy cluster
+		if output.Unmarshal([]byte(out), answer) == nil { // pgctl status exits non-zero for an unhealthy cluster
 			return nil
 		}
 		return errors.Join(err, fmt.Errorf("pgctl %v printed %q", args, out))
@@ -125,7 +125,8 @@ func (p *playground) observe(ctx context.Context) (topology, error) {
 // the current cluster, because earlier faults affect how pgctl handles later ones.
 func (p *playground) ensureHealthy(ctx context.Context, fresh bool) error {
 	if fresh && p.cluster != "" {
-		if _, err := p.pgctl(ctx, "", "delete", p.cluster, "--confirm", p.cluster, "--keep", "1s"); err != nil {
+		_, err := p.pgctl(ctx, "", "delete", p.cluster, "--confirm", p.cluster, "--keep", "1s", "--wait=false")
+		if err != nil {
 			return err
 		}
 		p.cluster = ""
@@ -172,7 +173,7 @@ func (p *playground) createCluster(ctx context.Context) error {
 	p.crashed = false
 	manifest := fmt.Sprintf(manifestTemplate, p.cluster, user)
 	return harness.Poll(ctx, waitTimeout, "apply", func(context.Context) error {
-		_, err := p.pgctl(ctx, manifest, "apply", "-f", "-", "--yes", "--wait", "--timeout", waitTimeout.String())
+		_, err := p.pgctl(ctx, manifest, "apply", "-f", "-", "--yes", "--timeout", waitTimeout.String())
 		return err
 	})
 }
@@ -193,7 +194,7 @@ func (p *playground) waitForNewEpoch(ctx context.Context, before topology) error
 
 // dsn returns the application's multi-host connection string, including the password.
 func (p *playground) dsn(ctx context.Context) (string, error) {
-	password, err := p.pgctl(ctx, "", "password", p.cluster, user)
+	password, err := p.pgctl(ctx, "", "role", "password", p.cluster, user)
 	if err != nil {
 		return "", err
 	}

@@ -178,7 +178,7 @@ func (c *cli) up(ctx context.Context) error {
 		c.logf("up after %.1f s. Try: lab ssh h1; the key is %s", time.Since(start).Seconds(), lab.Key())
 		return nil
 	}
-	c.logf("up after %.1f s. Try: lab client bin/pgctl hosts (with PGCTL_CONFIG=%s)",
+	c.logf("up after %.1f s. Try: lab client bin/pgctl host list (with PGCTL_CONFIG=%s)",
 		time.Since(start).Seconds(), lab.Operator().Config)
 	return nil
 }
