@@ -98,6 +98,10 @@ func changeWorld(t *testing.T, ts *testscript.TestScript, w *apitest.Backend, ar
 			l.Primary = ""
 			l.Epoch = l.Epoch + 1
 		})
+	case "scheduled": // shop has a scheduled switchover, which the stub does not store by itself
+		w.SetLeadership("shop", func(l *model.Leadership) {
+			l.Scheduled = &model.ScheduledTask{Task: model.TaskSwitchover, At: time.Now().UTC().Add(time.Hour)}
+		})
 	case "event": // CLUSTER KIND
 		e := model.Event{Cluster: args[1], Message: args[2]}
 		ts.Check(e.Kind.UnmarshalText([]byte(args[2])))

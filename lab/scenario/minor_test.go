@@ -51,7 +51,7 @@ func TestMinorUpgrade(t *testing.T) {
 	}
 	feed += "      output_plugin_libraries: pgoutput, own_plugin\n"
 	w.mustRun("apply", "-f", w.write("feed.yaml", feed))
-	out = w.mustRunSSH("upgrade", "minor")
+	out = w.upgradeOutsideWindow()
 	w.checkShown("docs/guides/maintenance.md", "pgctl upgrade minor", out)
 	if !strings.Contains(out, "shop: waits for the maintenance") {
 		t.Errorf("the upgrade does not say that shop waits:\n%s", out)
@@ -94,6 +94,16 @@ func TestMinorUpgrade(t *testing.T) {
 	}
 }
 
+// upgradeOutsideWindow installs a minor release, and expects a restart to stay pending.
+func (w *workstation) upgradeOutsideWindow() string {
+	w.Helper()
+	out, err := w.run("upgrade", "minor", "--yes", "--ssh-config", filepath.Join(w.home, "ssh-config"))
+	if exitCode(err) != exitPending {
+		w.Fatalf("pgctl upgrade minor: %v, want exit status %d\n%s", err, exitPending, out)
+	}
+	return out
+}
+
 // TestPgBouncerUpgrade installs a newer package twice. The pooler keeps its process until its maintenance window opens
 // or the admin insists, and PostgreSQL is never restarted. It runs with PGCTL_LAB=all.
 func TestPgBouncerUpgrade(t *testing.T) {
@@ -120,7 +130,7 @@ func TestPgBouncerUpgrade(t *testing.T) {
 	started := w.mustSQL("shop", "select pg_postmaster_start_time()")
 
 	w.shell("h1", w.packNewer("pgbouncer", filepath.Join(lab.SharedDir(), "newer")))
-	out := w.mustRunSSH("upgrade", "minor")
+	out := w.upgradeOutsideWindow()
 	if err := runs(binary + " (deleted)"); err != nil || !strings.Contains(out, "the pooler on h1 waits") {
 		t.Fatalf("outside the window: %v\n%s", err, out)
 	}

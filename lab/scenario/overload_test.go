@@ -150,16 +150,22 @@ func (o *overload) poll(what string, check func(context.Context) error) {
 
 func (o *overload) pgctl(input string, args ...string) string {
 	o.Helper()
+	out, err := o.tryPgctl(input, args...)
+	if err != nil {
+		o.Fatalf("pgctl %v: %v\n%s", args, err, out[max(len(out)-2000, 0):])
+	}
+	return out
+}
+
+func (o *overload) tryPgctl(input string, args ...string) (string, error) {
+	o.Helper()
 	args = append(args, "--timeout", overloadTimeout.String())
 	c := o.lab.ClientCommand(o.Context(),
 		append([]string{"env", "PGCTL_CONFIG=" + o.lab.Operator().Config, o.binary}, args...)...)
 	c.Stdin = strings.NewReader(input)
 	out, err := c.CombinedOutput()
 	o.must(os.WriteFile(filepath.Join(o.dir, args[0]+".out"), out, 0o644))
-	if err != nil {
-		o.Fatalf("pgctl %s: %v\n%s", args[0], err, out[max(len(out)-2000, 0):])
-	}
-	return string(out)
+	return string(out), err
 }
 
 // create creates clusters with one command, waits for them and returns the output.

@@ -166,6 +166,9 @@ func (w *workstation) runDisrupted(args []string, inject func(*os.Process) error
 	return output.String(), c.Wait()
 }
 
+// exitPending is the exit status of a command whose work awaits a person or a maintenance window.
+const exitPending = 11
+
 // exitCode returns the exit code in err, or 0 if err is not an *exec.ExitError.
 func exitCode(err error) int {
 	if status, ok := errors.AsType[*exec.ExitError](err); ok {

@@ -52,7 +52,7 @@ func (r *run) runRemedy(ctx context.Context) error {
 
 	command := status.Problems[0].Command
 	r.logf("running the remedy: %s", command)
-	if _, err := (workstation{r.Lab}).run(ctx, "sh", "-ec", command); err != nil {
+	if _, err := (workstation{r.Lab}).runConfirming(ctx, "sh", "-ec", command); err != nil {
 		return fmt.Errorf("H2: the remedy has failed: %w", err)
 	}
 	return nil

@@ -87,7 +87,9 @@ func TestMajorUpgradeInSandbox(t *testing.T) {
 	check("16 43")
 
 	text = strings.NewReplacer(`"16"`, `"18"`, "pgctl: {", "pgctl: {upgrade: {method: logical}, ").Replace(text)
-	l.pgctl(text, "apply", "-f", "-", "--yes")
+	if out, err := l.tryPgctl(text, "apply", "-f", "-", "--yes"); exitCode(err) != exitPending {
+		t.Fatalf("the upgrade does not await its cutover: %v\n%s", err, out)
+	}
 	l.pgctl("", "upgrade", "cutover", "bank", "--yes")
 	check("18 43")
 	l.sql("bank", "update gold set bars = 45")

@@ -6,11 +6,14 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"time"
+
+	"github.com/creack/pty"
 
 	"github.com/pgctl/pgctl/lab/hosts"
 )
@@ -120,10 +123,30 @@ func (w workstation) up(ctx context.Context) error {
 
 // run runs a command and returns its standard output, also if it fails. The error includes all output.
 func (w workstation) run(ctx context.Context, args ...string) (string, error) {
+	return w.runWithInput(ctx, nil, args...)
+}
+
+// runConfirming is like run at a terminal, where the admin agrees if the command asks.
+func (w workstation) runConfirming(ctx context.Context, args ...string) (string, error) {
+	keyboard, terminal, err := pty.Open()
+	if err != nil {
+		return "", err
+	}
+	defer keyboard.Close()
+	defer terminal.Close()
+
+	if _, err := keyboard.WriteString("y\n"); err != nil {
+		return "", err
+	}
+	return w.runWithInput(ctx, terminal, args...)
+}
+
+func (w workstation) runWithInput(ctx context.Context, stdin io.Reader, args ...string) (string, error) {
 	var stdout, stderr bytes.Buffer
 	c := w.lab.ClientCommand(ctx, args...)
 	c.Env = append(os.Environ(), "HOME="+w.file(""), "PATH="+w.file("bin")+":"+os.Getenv("PATH"),
 		"XDG_CONFIG_HOME=", "PGCTL_CONFIG="+w.config(), "PGCTL_PASSPHRASE_FILE="+w.file("phrase"))
+	c.Stdin = stdin
 	c.Stdout = &stdout
 	c.Stderr = &stderr
 	c.WaitDelay = time.Second // a child may keep the pipes open
