@@ -109,7 +109,10 @@ func (p *pass) prune(ctx context.Context, orphans []model.GitOrphan, status *mod
 		if o.State == model.GitPending && p.writes != nil {
 			err := p.write(ctx, func(ctx context.Context) error {
 				if o.Kind == kindCluster {
-					_, err := p.api.Delete(ctx, api.Claim{Source: p.claim().Source}, o.Name, keepPruned)
+					out, err := p.api.Delete(ctx, api.Claim{Source: p.claim().Source}, o.Name, keepPruned)
+					if err == nil && !out.Changed && out.Operation == 0 { // it may have passed to another team
+						return model.Errorf(model.CodeNotFound, "%s", out.Message)
+					}
 					return err
 				}
 				if _, err := p.api.DeletePostgresTeam(ctx, o.Name); err != nil {
