@@ -178,7 +178,12 @@ func (d *Dialer) authMethods(h hop) []ssh.AuthMethod {
 	tries := 0
 	ask := func() (string, error) {
 		tries++
-		return d.secret("password", question, tries > 1)
+		password, err := d.secret("password", question, tries > 1)
+		if err != nil {
+			return "", model.Errorf(model.CodeUnauthorized, "%w", err).
+				WithHint("--ask-password needs a terminal; without one, use an SSH key")
+		}
+		return password, nil
 	}
 	answerAll := func(_, _ string, questions []string, _ []bool) ([]string, error) {
 		answers := make([]string, len(questions))
