@@ -5,7 +5,7 @@ type DNS struct {
 	Meta
 	Zone         string     `json:"zone"`
 	UpdateServer string     `json:"updateServer,omitempty"` // host:port that receives dynamic updates
-	Clusters     []DNSNames `json:"clusters"`
+	Clusters     []DNSNames `json:"clusters" output:"items"`
 }
 
 // DNSNames are the names of a cluster. A name is empty if it would be too long, or if another cluster has it.

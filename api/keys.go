@@ -10,6 +10,9 @@ const (
 	KeyGossip KeyName = "gossip" // encrypts gossip and heartbeats
 )
 
+// KeyNames lists the keys that can be rotated.
+var KeyNames = []KeyName{KeySecret, KeyCA, KeyGossip}
+
 // Keys is the response to GET /v1/keys.
 type Keys struct {
 	Meta

@@ -5,7 +5,7 @@ import "github.com/pgctl/pgctl/model"
 // Teams is the response of GET /v1/teams.
 type Teams struct {
 	Meta
-	Teams []TeamAccess `json:"teams"`
+	Teams []TeamAccess `json:"teams" output:"items"`
 	// PostgresTeams is omitted for a caller that is restricted to a team.
 	PostgresTeams []model.PostgresTeam `json:"postgresTeams,omitempty"`
 }

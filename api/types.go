@@ -224,7 +224,7 @@ type HostDetail struct {
 // Servers is the response to GET /v1/servers.
 type Servers struct {
 	Meta
-	Servers []Server `json:"servers"`
+	Servers []Server `json:"servers" output:"items"`
 	Change  string   `json:"change,omitempty"` // membership change that is pending or in progress
 	Advice  string   `json:"advice,omitempty"` // how to improve fault tolerance
 	// DetectionTimeoutMs is how long the responding server waits for the Raft leader before it starts an

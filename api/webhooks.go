@@ -16,6 +16,9 @@ const (
 	WebhookJSON         WebhookFormat = "json"         // {"events": [...]}, as in GET /v1/events
 )
 
+// WebhookFormats lists the formats in which a webhook can get events.
+var WebhookFormats = []WebhookFormat{WebhookSlack, WebhookAlertmanager, WebhookJSON}
+
 // WebhookRequest is the body of PUT /v1/webhooks/{team}. What it omits stays as it is.
 type WebhookRequest struct {
 	URL    string        `json:"url,omitempty"`    // http or https; required for a new webhook, and never shown again

@@ -1,6 +1,7 @@
 package kube
 
 import (
+	"bytes"
 	_ "embed" // for manifestsTemplate
 	"encoding/json"
 	"io"
@@ -31,7 +32,9 @@ func (d Deployment) WriteManifests(w io.Writer) error {
 		return err
 	}
 
-	args := []string{"--address=" + strings.Join(d.Addresses, ","), "--name=" + d.Name, "--own-namespace=" + d.Namespace}
+	args := []string{
+		"--address=" + strings.Join(d.Addresses, ","), "--kubernetes-name=" + d.Name, "--own-namespace=" + d.Namespace,
+	}
 	for _, namespace := range d.namespaces() {
 		args = append(args, "--namespace="+namespace+"="+d.Teams[namespace])
 	}
@@ -60,6 +63,31 @@ func (d Deployment) WriteManifests(w io.Writer) error {
 	return t.Execute(w, map[string]any{
 		"App": adapterName, "Namespace": d.Namespace, "Teams": d.Teams, "Image": d.Image, "CA": d.CA, "Args": args,
 	})
+}
+
+// List is the form in which kubectl reads several objects as one JSON document.
+type List struct {
+	APIVersion string            `json:"apiVersion"`
+	Kind       string            `json:"kind"`
+	Items      []json.RawMessage `json:"items"`
+}
+
+// List returns the objects of [Deployment.WriteManifests]. It fails like [Config.Check].
+func (d Deployment) List() (List, error) {
+	var text bytes.Buffer
+	if err := d.WriteManifests(&text); err != nil {
+		return List{}, err
+	}
+
+	list := List{APIVersion: "v1", Kind: "List"}
+	for document := range bytes.SplitSeq(text.Bytes(), []byte("\n---\n")) {
+		object, err := yaml.YAMLToJSON(document)
+		if err != nil {
+			return List{}, err
+		}
+		list.Items = append(list.Items, object)
+	}
+	return list, nil
 }
 
 // crd returns a CustomResourceDefinition with the operator's names and pgctl's fields.

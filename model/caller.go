@@ -15,11 +15,12 @@ const (
 	Admin    Role = "admin"    // may also manage hosts, tokens, settings, passwords and snapshots
 )
 
-var roles = []Role{Viewer, Operator, Admin}
+// CallerRoles lists the roles; each has the rights of those before it.
+var CallerRoles = []Role{Viewer, Operator, Admin}
 
 // Includes reports whether r has the permissions of needed. An unknown role has no permissions.
 func (r Role) Includes(needed Role) bool {
-	return slices.Contains(roles, r) && slices.Index(roles, r) >= slices.Index(roles, needed)
+	return slices.Contains(CallerRoles, r) && slices.Index(CallerRoles, r) >= slices.Index(CallerRoles, needed)
 }
 
 // Caller is an authenticated user of the REST API.

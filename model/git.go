@@ -1,6 +1,9 @@
 package model
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // GitSync is a git source: a branch that the Raft leader follows, and the result.
 type GitSync struct {
@@ -8,6 +11,16 @@ type GitSync struct {
 	Revision uint64    `json:"revision"`      // store index at which Config last changed or a run was last requested
 	Run      *GitRun   `json:"run,omitempty"` // the requested run, until it has finished
 	Status   GitStatus `json:"status"`
+}
+
+// DiffersFrom reports whether s has another configuration than before, or its run, real or planned, another result for
+// some file or orphan. A commit that touches no manifest makes no difference.
+func (s GitSync) DiffersFrom(before GitSync) bool {
+	sameFile := func(a, b GitFile) bool { return a.Path == b.Path && a.Hash == b.Hash && a.State == b.State }
+	sameOrphan := func(a, b GitOrphan) bool { return a.Kind == b.Kind && a.Name == b.Name && a.State == b.State }
+	return s.Config != before.Config ||
+		!slices.EqualFunc(s.Status.Files, before.Status.Files, sameFile) ||
+		!slices.EqualFunc(s.Status.Orphans, before.Status.Orphans, sameOrphan)
 }
 
 // GitConfig says where a git source finds its manifests and what it may do with them.

@@ -75,6 +75,14 @@ func (s *session) confirmPlan(c change, plan api.ChangeResult) error {
 	return s.confirm(c.effect)
 }
 
+// orDryRun returns a context in which, with --dry-run, requests change nothing.
+func (s *session) orDryRun(ctx context.Context) context.Context {
+	if s.Bool("dry-run") {
+		return client.DryRun(ctx)
+	}
+	return ctx
+}
+
 // noteChange records whether a step has changed something or, with --dry-run, would.
 func (s *session) noteChange(changed bool) { s.result.Changed = s.result.Changed || changed }
 

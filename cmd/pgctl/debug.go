@@ -3,56 +3,81 @@ package main
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"io"
 	"os"
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/pgctl/pgctl/api/output"
 	"github.com/pgctl/pgctl/cmd/pgctl/internal/bundle"
 	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/backend"
+	"github.com/pgctl/pgctl/node/features/pprof"
 )
 
-func debugCommand() *command {
+func debugGroup() *command {
+	return group("debug", "inspect failover decisions and collect diagnostics",
+		debugViewCommand(), debugReplayCommand(), debugBundleCommand(), debugProfileCommand())
+}
+
+func debugViewCommand() *command {
+	return clientCommand(&command{
+		Name: "view", ArgsUsage: "CLUSTER", Usage: "print the input of a cluster's failover decision as JSON",
+		Description: withExamples(
+			"Its fields are internal, and can change with any release.",
+			"pgctl system debug view shop"),
+		Prints: []any{output.Document{}},
+	}, func(ctx context.Context, s *session, args []string) error {
+		view, err := s.api.View(ctx, args[0])
+		if err != nil {
+			return err
+		}
+		return s.printObject(view)
+	})
+}
+
+func debugReplayCommand() *command {
 	return &command{
-		Name: "debug", Usage: "inspect failover decisions and collect diagnostics",
-		Subcommands: []*command{
-			clientCommand(&command{
-				Name: "view", ArgsUsage: "NAME", Usage: "print the input of a cluster's failover decision as JSON",
-			}, func(ctx context.Context, s *session, args []string) error {
-				view, err := s.api.View(ctx, args[0])
-				if err != nil {
-					return err
-				}
-				if s.format == "table" {
-					s.format = "json"
-				}
-				return s.print(view, nil)
-			}),
-			{
-				Name: "replay", ArgsUsage: "[FILE]", Usage: "recompute the decision from the output of debug view",
-				Description: withExamples("Reads FILE or standard input.",
-					"pgctl debug view shop | pgctl debug replay"),
-				Action: replayFile,
-			},
-			clientCommand(&command{
-				Name: "bundle", ArgsUsage: "[FILE]", Usage: "save redacted state and events for a bug report",
-			}, saveBundle),
-			profileCommand(),
-		},
+		Name: "replay", ArgsUsage: "[FILE]", Usage: "recompute the decision from the output of debug view",
+		Description: withExamples(
+			"Reads FILE or standard input.",
+			"pgctl system debug view shop | pgctl system debug replay"),
+		Prints: []any{output.Document{}},
+		Run:    replayFile,
 	}
 }
 
-// replayFile needs no daemon: the decision is a pure function.
-func replayFile(c *cli.Context) error {
-	if err := checkArguments(c); err != nil {
-		return err
-	}
+func debugBundleCommand() *command {
+	return clientCommand(&command{
+		Name: "bundle", ArgsUsage: "[FILE]", Usage: "save redacted state and events for a bug report",
+		Description: withExamples(
+			"FILE is pgctl-bundle.tar.gz by default.",
+			"pgctl system debug bundle"),
+		Prints: []any{savedFile{}},
+	}, saveBundle)
+}
 
-	from := c.App.Reader
-	if path := c.Args().First(); path != "" && path != "-" {
+func debugProfileCommand() *command {
+	return clientCommand(&command{
+		Name: "profile", ArgsUsage: "HOST " + choices(pprof.Kinds) + " [FILE]",
+		Usage: "save a pprof profile of a host's daemon",
+		Description: withExamples(
+			"By default, FILE is named like db1-heap.pprof; read it with go tool pprof.\n"+
+				"Requires an admin who is not limited to a team.",
+			"pgctl system debug profile db1 heap",
+			"pgctl system debug profile db1 cpu busy.pprof --seconds 30"),
+		Flags: []cli.Flag{
+			&cli.IntFlag{Name: "seconds", Usage: "record a cpu profile for `NUMBER` seconds, at most 60", DefaultText: "10"},
+		},
+		Prints: []any{savedFile{}},
+	}, saveProfile)
+}
+
+// replayFile needs no daemon: the decision is a pure function.
+func replayFile(_ context.Context, s *session, _ []string) error {
+	from := s.App.Reader
+	if path := s.Args().First(); path != "" && path != "-" {
 		file, err := os.Open(path)
 		if err != nil {
 			return usageError("cannot read the view: %w", err)
@@ -69,8 +94,7 @@ func replayFile(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(c.App.Writer, "%s\n", decision)
-	return err
+	return s.printObject(decision)
 }
 
 func saveBundle(ctx context.Context, s *session, _ []string) error {
@@ -80,21 +104,7 @@ func saveBundle(ctx context.Context, s *session, _ []string) error {
 		return err
 	}
 	s.progressf("%s: %d parts, %s", path, parts, model.FormatBytes(size))
-	return nil
-}
-
-func profileCommand() *command {
-	return clientCommand(&command{
-		Name: "profile", ArgsUsage: "HOST KIND [FILE]", Usage: "save a pprof profile of a host's daemon",
-		Description: withExamples(
-			"KIND is cpu, heap, allocs or goroutine. FILE is HOST-KIND.pprof by default; read it with go tool pprof.\n"+
-				"Requires an admin who is not limited to a team.",
-			"pgctl debug profile db1 heap",
-			"pgctl debug profile db1 cpu busy.pprof --seconds 30"),
-		Flags: []cli.Flag{
-			&cli.IntFlag{Name: "seconds", Usage: "record a cpu profile for `N` seconds, at most 60", DefaultText: "10"},
-		},
-	}, saveProfile)
+	return s.print(savedFile{Path: path, Bytes: size}, func(io.Writer) {})
 }
 
 func saveProfile(ctx context.Context, s *session, args []string) error {
@@ -102,12 +112,22 @@ func saveProfile(ctx context.Context, s *session, args []string) error {
 	kind := args[1]
 	path := cmp.Or(s.Args().Get(2), host+"-"+kind+".pprof")
 
-	size, err := durable.WriteFunc(path, func(w io.Writer) (int64, error) {
+	return s.saveFile(path, func(w io.Writer) (int64, error) {
 		return s.api.SaveProfile(ctx, w, host, kind, s.Int("seconds"))
 	})
+}
+
+// savedFile is the result of a command that writes one file.
+type savedFile struct {
+	Path  string `json:"path"`
+	Bytes int64  `json:"bytes"`
+}
+
+func (s *session) saveFile(path string, write func(io.Writer) (int64, error)) error {
+	size, err := durable.WriteFunc(path, write)
 	if err != nil {
 		return err
 	}
 	s.progressf("%s: %s", path, model.FormatBytes(size))
-	return nil
+	return s.print(savedFile{Path: path, Bytes: size}, func(io.Writer) {})
 }

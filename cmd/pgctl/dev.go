@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -21,90 +22,146 @@ const afterDemo = `
 To look at a cluster in the web console, start one that stays:
 
     %s dev up
-    %[1]s apply -f examples/shop.yaml --wait
-    %[1]s ui
-`
+    %[1]s apply -f examples/shop.yaml
+    %[1]s ui`
 
 func devGroup() *command {
-	commands := []*command{
-		{
-			Name: "up", Usage: "create a playground or start the existing one",
-			Flags: []cli.Flag{
-				&cli.IntFlag{Name: "hosts", Usage: "`NUMBER` of hosts in a new playground", DefaultText: "3"},
-				&cli.BoolFlag{Name: "no-backups", Usage: "give a new playground no default backup repository"},
-			},
-			Action: func(c *cli.Context) error {
-				return devUp(c.Context, c.String("dir"), c.Int("hosts"), !c.Bool("no-backups"), progressTo(c.App.Writer))
-			},
-		},
-		{
-			Name: "down", Usage: "stop all daemons and instances, keeping the data",
-			Flags:  []cli.Flag{&cli.BoolFlag{Name: "purge", Usage: "remove the playground with all its data"}},
-			Action: withPlayground(devDown),
-		},
-		{
-			Name: "status", Usage: "list the hosts and their processes", Flags: []cli.Flag{outputFlag()},
-			Action: withPlayground(devStatus),
-		},
-		{
-			Name: "logs", ArgsUsage: "[HOST]", Usage: "print the daemon logs",
-			Flags:  []cli.Flag{&cli.BoolFlag{Name: "follow", Aliases: []string{"f"}, Usage: "keep printing new lines"}},
-			Action: withPlayground(devLogs),
-		},
-		{
-			Name: "kill", ArgsUsage: "HOST", Usage: "simulate a host failure by killing all its processes",
-			Action: withPlayground(func(c *cli.Context, p *dev.Playground, args []string) error {
-				h, err := p.Host(args[0])
-				if err != nil {
-					return err
-				}
-				if err := h.Kill(c.Context); err != nil {
-					return err
-				}
-				progressTo(c.App.Writer)("%s killed; restart it with `pgctl dev start %s`", h.Name, h.Name)
-				return nil
-			}),
-		},
-		{
-			Name: "start", ArgsUsage: "HOST", Usage: "start a host that was killed",
-			Action: withPlayground(devStart),
-		},
-		{
-			Name: "demo", Usage: "demonstrate a failover in a temporary playground",
-			Action: func(c *cli.Context) error {
-				dir, err := devDir(c.String("dir"), "-demo")
-				if err != nil {
-					return err
-				}
-				if err := dev.Demo(c.Context, dir, progressTo(c.App.Writer)); err != nil {
-					return err
-				}
-				fmt.Fprintf(c.App.Writer, afterDemo, os.Args[0])
-				return nil
-			},
-		},
-	}
-
-	for _, c := range commands {
-		c.Flags = append(c.Flags, &cli.StringFlag{
-			Name: "dir", EnvVars: []string{"PGCTL_DEV_DIR"},
-			Usage: "playground `DIR` (default: ~/.local/share/pgctl-dev, or " + dev.SystemDir + " for root)",
-		})
-	}
-
 	return &command{
-		Name: "dev", Usage: "run a multi-host playground on this machine", Subcommands: commands,
+		Name: "dev", Usage: "run a multi-host playground on this machine",
+		Description: withExamples("Each host is a daemon on its own loopback address.",
+			"pgctl dev up", "pgctl dev kill dev-1", "pgctl dev down --purge"),
+		Subcommands: []*command{
+			devUpCommand(), devDownCommand(), devStatusCommand(), devLogsCommand(), devKillCommand(), devStartCommand(),
+			devDemoCommand(),
+		},
 		Before: func(*cli.Context) error {
 			host.ResetUmask()
 			return nil
 		},
-		Description: withExamples("Each host is a daemon on its own loopback address.",
-			"pgctl dev up", "pgctl dev kill dev-1", "pgctl dev down --purge"),
 	}
 }
 
-func progressTo(w io.Writer) dev.ProgressFunc {
-	return func(format string, args ...any) { fmt.Fprintf(w, format+"\n", args...) }
+func devUpCommand() *command {
+	return &command{
+		Name: "up", Usage: "create a playground or start the existing one",
+		Description: withExamples(
+			"It becomes the current context, unless you have a client configuration of your own.",
+			"pgctl dev up --hosts 4"),
+		Effect: modifies,
+		Flags: []cli.Flag{
+			&cli.IntFlag{Name: "hosts", Usage: "`NUMBER` of hosts in a new playground", DefaultText: "3"},
+			&cli.BoolFlag{Name: "no-backups", Usage: "give a new playground no default backup repository"},
+			devDirFlag(),
+		},
+		Prints: []any{devPlayground{}},
+		Run:    devUp,
+	}
+}
+
+func devDownCommand() *command {
+	return &command{
+		Name: "down", Usage: "stop all daemons and instances",
+		Description: withExamples(
+			"The data is kept, unless --purge is given.",
+			"pgctl dev down",
+			"pgctl dev down --purge"),
+		Effect: modifies,
+		Flags: []cli.Flag{
+			&cli.BoolFlag{Name: "purge", Usage: "remove the playground with all its data"},
+			devDirFlag(),
+		},
+		Run: devDown,
+	}
+}
+
+func devStatusCommand() *command {
+	return &command{
+		Name: "status", Usage: "list the hosts and their processes",
+		Description: withExamples(
+			"It works also if no daemon is running.",
+			"pgctl dev status"),
+		Flags:  []cli.Flag{devDirFlag()},
+		Prints: []any{[]devHostStatus{}},
+		Run:    withPlayground(devStatus),
+	}
+}
+
+func devLogsCommand() *command {
+	return &command{
+		Name: "logs", ArgsUsage: "[HOST]", Usage: "print the daemon logs",
+		Description: withExamples(
+			"Without HOST, each line begins with the name of its host.",
+			"pgctl dev logs dev-1 -f"),
+		Flags: []cli.Flag{
+			followFlag(),
+			devDirFlag(),
+		},
+		Prints: []any{dev.LogLine{}},
+		Run:    withPlayground(devLogs),
+	}
+}
+
+func devKillCommand() *command {
+	return &command{
+		Name: "kill", ArgsUsage: "HOST", Usage: "simulate a host failure by killing all its processes",
+		Description: withExamples(
+			"Its data is kept.",
+			"pgctl dev kill dev-1"),
+		Effect: modifies,
+		Flags:  []cli.Flag{devDirFlag()},
+		Run:    withPlayground(devKill),
+	}
+}
+
+func devStartCommand() *command {
+	return &command{
+		Name: "start", ArgsUsage: "HOST", Usage: "start a host that was killed",
+		Description: withExamples(
+			"Starts its daemon and its guard. Its instances then rejoin their clusters by themselves.",
+			"pgctl dev start dev-1"),
+		Effect: modifies,
+		Flags:  []cli.Flag{devDirFlag()},
+		Run:    withPlayground(devStart),
+	}
+}
+
+func devDemoCommand() *command {
+	return &command{
+		Name: "demo", Usage: "demonstrate a failover in a temporary playground",
+		Description: withExamples(
+			"Kills the primary's host under load, and then brings back a dropped table.",
+			"pgctl dev demo"),
+		Effect: modifies,
+		Flags:  []cli.Flag{devDirFlag()},
+		Run:    devDemo,
+	}
+}
+
+func devDirFlag() cli.Flag {
+	return dirFlag("playground `DIR` (default: ~/.local/share/pgctl-dev, or "+dev.SystemDir+" for root)", "PGCTL_DEV_DIR")
+}
+
+// narratef prints a line about the playground: to standard output, unless that is reserved for a document.
+func (s *session) narratef(format string, args ...any) {
+	if s.format != "table" {
+		s.progressf(format, args...)
+		return
+	}
+	fmt.Fprintf(s.App.Writer, format+"\n", args...)
+}
+
+// onlyPlans records whether an effect on the playground is a change. With --dry-run it says so, and returns true.
+func (s *session) onlyPlans(effect string, changes bool) bool {
+	s.noteChange(changes)
+	switch {
+	case !s.Bool("dry-run"):
+		return false
+	case changes:
+		s.narratef("this would %s", effect)
+	default:
+		s.narratef("nothing to do")
+	}
+	return true
 }
 
 // devDir returns named if it is set, and otherwise the default playground directory with suffix appended.
@@ -116,27 +173,46 @@ func devDir(named, suffix string) (string, error) {
 	return dir + suffix, err
 }
 
-// withPlayground wraps a command that requires an existing playground.
-func withPlayground(do func(*cli.Context, *dev.Playground, []string) error) cli.ActionFunc {
-	return func(c *cli.Context) error {
-		if err := checkArguments(c); err != nil {
-			return err
-		}
+func (s *session) openPlayground() (*dev.Playground, error) {
+	dir, err := devDir(s.String("dir"), "")
+	if err != nil {
+		return nil, err
+	}
+	return dev.Open(dir)
+}
 
-		dir, err := devDir(c.String("dir"), "")
+// withPlayground returns the action of a command that requires an existing playground.
+func withPlayground(do func(context.Context, *session, *dev.Playground, []string) error) action {
+	return func(ctx context.Context, s *session, args []string) error {
+		p, err := s.openPlayground()
 		if err != nil {
 			return err
 		}
-		p, err := dev.Open(dir)
-		if err != nil {
-			return err
-		}
-		return do(c, p, c.Args().Slice())
+		return do(ctx, s, p, args)
 	}
 }
 
-func devUp(ctx context.Context, dir string, hosts int, withBackups bool, progress dev.ProgressFunc) error {
-	dir, err := devDir(dir, "")
+func devDemo(ctx context.Context, s *session, _ []string) error {
+	dir, err := devDir(s.String("dir"), "-demo")
+	if err != nil || s.onlyPlans("replace any playground in "+dir+" with a temporary one", true) {
+		return err
+	}
+
+	if err := dev.Demo(ctx, dir, s.narratef); err != nil {
+		return err
+	}
+	s.narratef(afterDemo, os.Args[0])
+	return nil
+}
+
+// devPlayground is the result of pgctl dev up.
+type devPlayground struct {
+	Dir    string `json:"dir"`
+	Config string `json:"config"` // a value for PGCTL_CONFIG
+}
+
+func devUp(ctx context.Context, s *session, _ []string) error {
+	dir, err := devDir(s.String("dir"), "")
 	if err != nil {
 		return err
 	}
@@ -145,22 +221,30 @@ func devUp(ctx context.Context, dir string, hosts int, withBackups bool, progres
 		return err
 	}
 
-	_, err = dev.Open(dir)
+	hosts := s.Int("hosts")
+	p, err := dev.Plan(dir, hosts)
 	isNew := model.CodeOf(err) == model.CodeNotFound
+	if err != nil && !isNew {
+		return err
+	}
+	if s.onlyPlans("start a playground in "+dir, isNew || slices.ContainsFunc(p.Hosts(), dev.Host.NeedsStart)) {
+		return nil
+	}
+
 	if isNew && hosts == 0 {
 		hosts = 3
 	}
-	p, err := dev.Prepare(dir, hosts, time.Now(), progress)
+	p, err = dev.Prepare(dir, hosts, time.Now(), s.narratef)
 	if err != nil {
 		return err
 	}
-	if isNew && withBackups {
-		if err := p.CreateRepository(progress); err != nil {
+	if isNew && !s.Bool("no-backups") {
+		if err := p.CreateRepository(s.narratef); err != nil {
 			return err
 		}
 	}
 
-	if err := p.Up(ctx, command, progress); err != nil {
+	if err := p.Up(ctx, command, s.narratef); err != nil {
 		return err
 	}
 
@@ -169,23 +253,38 @@ func devUp(ctx context.Context, dir string, hosts int, withBackups bool, progres
 		return err
 	}
 	if !found {
-		progress("\nYour client configuration was left unchanged. To use this playground:\n\n"+
+		s.narratef("\nYour client configuration was left unchanged. To use this playground:\n\n"+
 			"    export PGCTL_CONFIG=%s", p.ContextFile())
 	}
 
-	progress("\nTry: pgctl hosts; pgctl apply -f examples/shop.yaml --wait; pgctl dev kill dev-1")
-	progress("Stop it with: pgctl dev down")
-	return nil
+	s.narratef("\nTry: pgctl host list; pgctl apply -f examples/shop.yaml; pgctl dev kill dev-1")
+	s.narratef("Stop it with: pgctl dev down")
+	return s.print(devPlayground{Dir: p.Dir, Config: p.ContextFile()}, func(io.Writer) {})
 }
 
-func devDown(c *cli.Context, p *dev.Playground, _ []string) error {
-	progress := progressTo(c.App.Writer)
-	if err := p.Stop(c.Context, progress); err != nil {
+func devDown(ctx context.Context, s *session, _ []string) error {
+	p, err := s.openPlayground()
+	if model.CodeOf(err) == model.CodeNotFound {
+		s.narratef("%s", model.Message(err))
+		return nil
+	}
+	if err != nil {
 		return err
 	}
 
-	if !c.Bool("purge") {
-		progress("stopped; data is kept in %s (restart: pgctl dev up; remove: pgctl dev down --purge)", p.Dir)
+	effect := "stop the playground in " + p.Dir
+	if s.Bool("purge") {
+		effect += ", and remove it with all its data"
+	}
+	if s.onlyPlans(effect, s.Bool("purge") || slices.ContainsFunc(p.Hosts(), dev.Host.HasProcesses)) {
+		return nil
+	}
+	if err := p.Stop(ctx, s.narratef); err != nil {
+		return err
+	}
+
+	if !s.Bool("purge") {
+		s.narratef("stopped; data is kept in %s (restart: pgctl dev up; remove: pgctl dev down --purge)", p.Dir)
 		return nil
 	}
 
@@ -195,13 +294,26 @@ func devDown(c *cli.Context, p *dev.Playground, _ []string) error {
 	if err := p.Remove(); err != nil {
 		return err
 	}
-	progress("stopped and removed %s", p.Dir)
+	s.narratef("stopped and removed %s", p.Dir)
 	return nil
 }
 
-func devStart(c *cli.Context, p *dev.Playground, args []string) error {
+func devKill(ctx context.Context, s *session, p *dev.Playground, args []string) error {
 	h, err := p.Host(args[0])
-	if err != nil {
+	if err != nil || s.onlyPlans("kill all processes of "+h.Name, h.HasProcesses()) {
+		return err
+	}
+
+	if err := h.Kill(ctx); err != nil {
+		return err
+	}
+	s.narratef("%s killed; restart it with `pgctl dev start %s`", h.Name, h.Name)
+	return nil
+}
+
+func devStart(_ context.Context, s *session, p *dev.Playground, args []string) error {
+	h, err := p.Host(args[0])
+	if err != nil || s.onlyPlans("start "+h.Name, h.NeedsStart()) {
 		return err
 	}
 	command, err := dev.DaemonCommand()
@@ -213,7 +325,7 @@ func devStart(c *cli.Context, p *dev.Playground, args []string) error {
 		return err
 	}
 	id, _ := h.Daemon()
-	progressTo(c.App.Writer)("%s: daemon on %s (process %d)", h.Name, h.Address, id.PID)
+	s.narratef("%s: daemon on %s (process %d)", h.Name, h.Address, id.PID)
 	return nil
 }
 
@@ -229,18 +341,14 @@ type devHostStatus struct {
 }
 
 // devStatus lists each host's processes and, if the API responds, its instances and the cluster health.
-func devStatus(c *cli.Context, p *dev.Playground, _ []string) error {
-	s, err := newSession(c, &command{})
-	if err != nil {
-		return err
-	}
+func devStatus(ctx context.Context, s *session, p *dev.Playground, _ []string) error {
 	api, err := client.New(p.ClientConfig())
 	if err != nil {
 		return err
 	}
 	defer api.Close()
 
-	ctx, cancel := context.WithTimeout(c.Context, 3*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
 	instances := map[string][]string{}
 	known, apiErr := api.Hosts(ctx, client.ReadOptions{})
@@ -272,12 +380,12 @@ func devStatus(c *cli.Context, p *dev.Playground, _ []string) error {
 	}
 
 	if apiErr != nil {
-		fmt.Fprintf(c.App.Writer, "\n%s\n", model.Message(apiErr))
+		fmt.Fprintf(s.App.Writer, "\n%s\n", model.Message(apiErr))
 		return nil
 	}
 	statuses, err := api.Statuses(ctx, client.ReadOptions{})
-	for _, s := range statuses.Clusters {
-		fmt.Fprintf(c.App.Writer, "\n%s: %s\n", s.Name, s.Summary)
+	for _, c := range statuses.Clusters {
+		fmt.Fprintf(s.App.Writer, "\n%s: %s\n", c.Name, c.Summary)
 	}
 	return err
 }
@@ -297,7 +405,7 @@ func printDevStatus(w io.Writer, states []devHostStatus) {
 	}
 }
 
-func devLogs(c *cli.Context, p *dev.Playground, args []string) error {
+func devLogs(ctx context.Context, s *session, p *dev.Playground, args []string) error {
 	hosts := p.Hosts()
 	if len(args) > 0 {
 		h, err := p.Host(args[0])
@@ -306,5 +414,15 @@ func devLogs(c *cli.Context, p *dev.Playground, args []string) error {
 		}
 		hosts = []dev.Host{h}
 	}
-	return dev.CopyLogs(c.Context, c.App.Writer, hosts, c.Bool("follow"))
+
+	return dev.CopyLogs(ctx, hosts, s.Bool("follow"), func(line dev.LogLine) error {
+		if s.format != "table" {
+			return s.printEntry(line, nil)
+		}
+		if len(hosts) > 1 {
+			line.Text = line.Host + "  " + line.Text
+		}
+		_, err := fmt.Fprintln(s.App.Writer, line.Text)
+		return err
+	})
 }

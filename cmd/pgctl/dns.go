@@ -14,33 +14,47 @@ import (
 	"github.com/pgctl/pgctl/node/discovery/dns"
 )
 
-func dnsCommand() *command {
-	return &command{
-		Name: "dns", Usage: "list the DNS names of clusters, or send them to an existing DNS server",
+func dnsGroup() *command {
+	return group("dns", "list the DNS names of clusters, or send them to an existing DNS server",
+		dnsListCommand(), dnsEnableUpdatesCommand(), dnsDisableUpdatesCommand())
+}
+
+func dnsListCommand() *command {
+	return clientCommand(&command{
+		Name: "list", Usage: "list the names of all clusters",
 		Description: withExamples(
 			"Every daemon serves the names, by default on port 7453. Settings select the zone and the formats.",
-			"pgctl dns list",
-			"pgctl settings set db_hosted_zone db.example.org"),
-		Subcommands: []*command{
-			clientCommand(&command{
-				Name: "list", Usage: "list the names of all clusters",
-			}, showAction((*client.Client).DNS, printDNSNames)),
-			clientCommand(&command{
-				Name: "enable-updates", ArgsUsage: "SERVER[:PORT]", Usage: "send the names to a server (RFC 2136)",
-				Description: withExamples(
-					"Tries the key before storing it, encrypted. pgctl never changes a name that it did not create.",
-					"pgctl dns enable-updates 10.0.0.53 --key-file pgctl.key"),
-				Flags: []cli.Flag{
-					&cli.StringFlag{Name: "key-file", Usage: "`FILE` with the TSIG key, as tsig-keygen writes it"},
-				},
-			}, enableDNSUpdates),
-			clientCommand(&command{
-				Name: "disable-updates", Usage: "stop sending updates; the records remain",
-			}, func(ctx context.Context, s *session, _ []string) error {
-				return s.printChanged(s.api.DisableDNSUpdates(ctx))
-			}),
+			"pgctl system dns list",
+			"pgctl system setting set db_hosted_zone db.example.org"),
+		Prints: []any{api.DNS{}},
+	}, showAction((*client.Client).DNS, printDNSNames))
+}
+
+func dnsEnableUpdatesCommand() *command {
+	return clientCommand(&command{
+		Name: "enable-updates", ArgsUsage: "ADDRESS[:PORT]", Usage: "send the names to a server (RFC 2136)",
+		Description: withExamples(
+			"Tries the key before storing it, encrypted. It never changes a name that it did not create.",
+			"pgctl system dns enable-updates 10.0.0.53 --tsig-key-file pgctl.key"),
+		Effect: modifies,
+		Flags: []cli.Flag{
+			&cli.StringFlag{Name: "tsig-key-file", Usage: "`FILE` with the TSIG key, as tsig-keygen writes it"},
 		},
-	}
+		Prints: []any{api.ChangeResult{}},
+	}, enableDNSUpdates)
+}
+
+func dnsDisableUpdatesCommand() *command {
+	return clientCommand(&command{
+		Name: "disable-updates", Usage: "stop sending updates",
+		Description: withExamples(
+			"The records remain on the server, and no longer follow a failover.",
+			"pgctl system dns disable-updates"),
+		Effect: modifies,
+		Prints: []any{api.ChangeResult{}},
+	}, func(ctx context.Context, s *session, _ []string) error {
+		return s.carryOut(ctx, change{effect: "stop sending DNS updates", send: s.api.DisableDNSUpdates})
+	})
 }
 
 func printDNSNames(s *session, out api.DNS) error {
@@ -56,13 +70,13 @@ func printDNSNames(s *session, out api.DNS) error {
 }
 
 func enableDNSUpdates(ctx context.Context, s *session, args []string) error {
-	if s.String("key-file") == "" {
-		return usageError("--key-file is required").WithHint("create a key with: tsig-keygen pgctl > pgctl.key")
+	if s.String("tsig-key-file") == "" {
+		return usageError("--tsig-key-file is required").WithHint("create a key with: tsig-keygen pgctl > pgctl.key")
 	}
 
-	text, err := os.ReadFile(s.String("key-file"))
+	text, err := os.ReadFile(s.String("tsig-key-file"))
 	if err != nil {
-		return model.Invalid("key-file", "%w", err)
+		return model.Invalid("tsig-key-file", "%w", err)
 	}
 	updates, err := dns.ParseKeyFile(string(text))
 	if err != nil {
@@ -70,5 +84,8 @@ func enableDNSUpdates(ctx context.Context, s *session, args []string) error {
 	}
 
 	updates.Server = args[0]
-	return s.printChanged(s.api.EnableDNSUpdates(ctx, updates))
+	return s.carryOut(ctx, change{
+		effect: "send the names of all clusters to " + updates.Server,
+		send:   func(ctx context.Context) (api.ChangeResult, error) { return s.api.EnableDNSUpdates(ctx, updates) },
+	})
 }

@@ -14,6 +14,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/pgctl/pgctl/api/client"
+	"github.com/pgctl/pgctl/api/output"
 	"github.com/pgctl/pgctl/kube"
 	manifests "github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
@@ -27,14 +28,15 @@ func exportCommand() *command {
 			"Prints one YAML document per cluster. With --dir, writes DIR/clusters/NAME.yaml instead, and\n"+
 				"unless --team is given also DIR/teams/NAME.yaml and DIR/settings.yaml. Secrets and deleted\n"+
 				"clusters are not exported.",
-			"pgctl export > clusters.yaml",
-			"pgctl export --dir databases"),
+			"pgctl manifest export > clusters.yaml",
+			"pgctl manifest export --dir databases"),
 		Flags: []cli.Flag{
-			&cli.StringFlag{Name: "dir", Usage: "write files to `DIR`"},
-			&cli.StringFlag{Name: "team", Usage: "export only the clusters of `TEAM`"},
+			dirFlag("write files to `DIR`"),
+			teamFlag("export only the clusters of `TEAM`"),
 			&cli.BoolFlag{Name: "kubernetes", Usage: "write only the clusters, as resources for the Kubernetes adapter"},
 			&cli.BoolFlag{Name: "overwrite", Usage: "replace files in DIR that have other content"},
 		},
+		Prints: []any{[]output.Document{}, []string{}},
 	}, export)
 }
 
@@ -45,13 +47,7 @@ func export(ctx context.Context, s *session, _ []string) error {
 	}
 
 	if s.String("dir") == "" {
-		s.slowNotice.Stop()
-		for _, f := range files {
-			if _, err := fmt.Fprintf(s.App.Writer, "---\n%s", f.text); err != nil {
-				return err
-			}
-		}
-		return nil
+		return printExport(s, files)
 	}
 
 	if s.String("team") == "" && !s.Bool("kubernetes") {
@@ -62,6 +58,27 @@ func export(ctx context.Context, s *session, _ []string) error {
 		files = append(files, more...)
 	}
 	return writeExport(s, files)
+}
+
+// printExport prints a list in JSON, and otherwise the YAML documents that pgctl apply reads.
+func printExport(s *session, files []manifest) error {
+	if s.format == "json" {
+		documents := make([]output.Document, len(files))
+		for i, f := range files {
+			if err := yaml.Unmarshal(f.text, &documents[i]); err != nil {
+				return err
+			}
+		}
+		return s.print(documents, nil)
+	}
+
+	s.slowNotice.Stop()
+	for _, f := range files {
+		if _, err := fmt.Fprintf(s.App.Writer, "---\n%s", f.text); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func exportClusters(ctx context.Context, s *session) (files []manifest, err error) {

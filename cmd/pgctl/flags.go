@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 	"time"
 
@@ -27,6 +28,11 @@ func clientFlags() []cli.Flag {
 		flag("token-file", "PGCTL_TOKEN", "`FILE` containing an API token, instead of a certificate"),
 		flag("config", "PGCTL_CONFIG", "configuration `FILE` (default: ~/.config/pgctl/config.toml)"),
 	}
+}
+
+// someClientFlags returns the named ones of clientFlags.
+func someClientFlags(names ...string) []cli.Flag {
+	return slices.DeleteFunc(clientFlags(), func(f cli.Flag) bool { return !slices.Contains(names, f.Names()[0]) })
 }
 
 const outputVariable = "PGCTL_OUTPUT"

@@ -6,33 +6,35 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/voters"
 	"github.com/pgctl/pgctl/provision"
 	"github.com/pgctl/pgctl/provision/fleet"
 )
 
 // fleetFlags returns the flags of all commands that work on hosts over SSH.
 func fleetFlags() []cli.Flag {
-	return []cli.Flag{
-		&cli.StringFlag{
-			Name: "file", Aliases: []string{"f"}, Usage: "host list `FILE` (default: the one last used by pgctl up)",
-		},
-		dryRunFlag(),
-		yesFlag(),
+	return append([]cli.Flag{
+		fileFlag("host list `FILE` (default: the one last used by pgctl up for the context)"),
 		&cli.StringFlag{Name: "ssh-config", Usage: "SSH configuration `FILE` (default: ~/.ssh/config)"},
 		&cli.StringSliceFlag{Name: "host-key-sha256", Usage: "trust a new SSH host key with this `FINGERPRINT`"},
 		&cli.BoolFlag{Name: "ask-password", Usage: "prompt for a password if no SSH key is accepted"},
 		&cli.StringFlag{Name: "binary", Usage: "pgctl binary `FILE` for the hosts (default: this binary)"},
-		outputFlag(),
-	}
+	}, someClientFlags("context")...)
 }
 
 // localOptions returns the options for an operation on this machine.
 func (s *session) localOptions() fleet.Options {
-	opts := fleet.Options{Version: version(), DryRun: s.Bool("dry-run"), Progress: reminding(s.progressf)}
-	if !s.Bool("yes") {
-		opts.Confirm = terminalPrompter{}.Confirm
+	return fleet.Options{
+		Version:  version(),
+		DryRun:   s.Bool("dry-run"),
+		Progress: reminding(s.progressf),
+		Changed:  func() { s.noteChange(true) },
+		Confirm: func(effect string) error {
+			terminal.Lock()
+			defer terminal.Unlock()
+			return s.confirm(effect)
+		},
 	}
-	return opts
 }
 
 // sshOptions returns the options for an operation over SSH, as given by fleetFlags. Call it once per command: the
@@ -49,7 +51,8 @@ func (s *session) sshOptions() fleet.Options {
 	return opts
 }
 
-// readInventory reads the host list from --file, or the one saved by the last pgctl up.
+// readInventory reads the host list from --file, or the one saved by the last pgctl up. Confirmations then name its
+// installation.
 func (s *session) readInventory() (*fleet.Inventory, error) {
 	path := s.String("file")
 	if path == "" {
@@ -65,16 +68,21 @@ func (s *session) readInventory() (*fleet.Inventory, error) {
 		return nil, err
 	}
 	inventory, err := fleet.ParseInventory(text)
-	return inventory, model.InFile(path, err)
+	if err != nil {
+		return nil, model.InFile(path, err)
+	}
+
+	s.installation = inventory.List.Installation
+	return inventory, nil
 }
 
 // entryFlags returns the flags that describe a single host.
 func entryFlags() []cli.Flag {
 	return []cli.Flag{
-		&cli.StringFlag{Name: "name", Usage: "host `NAME` (default: the machine's host name)"},
-		&cli.StringFlag{Name: "dc", Usage: "data center `NAME`"},
+		&cli.StringFlag{Name: "name", Usage: "call it `NEW-HOST` (default: the machine's host name)"},
+		dcFlag("the host is in data center `DC`"),
 		&cli.StringSliceFlag{Name: "label", Usage: "`KEY=VALUE` label for cluster placement"},
-		&cli.StringFlag{Name: "server", Usage: "`POLICY` for becoming a Raft server: auto, always or never"},
+		&cli.StringFlag{Name: "server", Usage: "`" + choices(voters.Policies) + "`: whether it becomes a Raft server"},
 		&cli.BoolFlag{Name: "witness", Usage: "make it a Raft server that gets no PostgreSQL and no instances"},
 	}
 }

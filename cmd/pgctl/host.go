@@ -11,7 +11,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/pgctl/pgctl/api/client"
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/voters"
 	"github.com/pgctl/pgctl/provision/fleet"
@@ -19,48 +19,83 @@ import (
 )
 
 func hostGroup() *command {
+	return group("host", "list, add, replace, drain, reboot or remove hosts, or rebalance their primaries",
+		hostListCommand(), hostShowCommand(), hostAddCommand(), hostInitCommand(), hostJoinCommand(), hostReplaceCommand(),
+		hostDrainCommand(), hostUndrainCommand(), hostRebootCommand(), hostRemoveCommand(), hostUninstallCommand(),
+		rebalanceCommand(), hostServeCommand())
+}
+
+func hostListCommand() *command {
+	return clientCommand(&command{
+		Name: "list", Usage: "list hosts and the room left on them",
+		Description: withExamples(
+			"The room is what no instance has reserved.",
+			"pgctl host list"),
+		Prints: []any{[]hostWithRoom{}},
+	}, listHosts)
+}
+
+func hostShowCommand() *command {
+	return clientCommand(&command{
+		Name: "show", ArgsUsage: "HOST", Usage: "show the details of a host",
+		Description: withExamples(
+			"Includes its labels, its reservations and what fills its disks.",
+			"pgctl host show db-1"),
+		Prints: []any{hostWithRoom{}},
+	}, showHost)
+}
+
+func hostServeCommand() *command {
 	return &command{
-		Name: "host", Usage: "show, add, replace, drain, reboot, remove or uninstall a host",
-		Subcommands: []*command{
-			clientCommand(&command{Name: "list", Usage: "list hosts"}, listHosts),
-			clientCommand(&command{Name: "show", ArgsUsage: "HOST", Usage: "show the details of a host"}, showHost),
-			hostAddCommand(),
-			hostReplaceCommand(),
-			clientCommand(&command{
-				Name: "drain", ArgsUsage: "HOST", Usage: "move a host's instances to other hosts",
-				Description: withExamples(
-					"Clones each instance to another host before removing it; primaries switch over. The old\n"+
-						"data directories are kept. If no host can take an instance, it stays and pgctl status\n"+
-						"shows the reason. A switchover waits for the cluster's maintenance window.",
-					"pgctl host drain db-3 --wait"),
-				Flags: slices.Concat([]cli.Flag{nowFlag()}, waitFlags(defaultWaitTimeout)),
-			}, drainHost),
-			clientCommand(&command{
-				Name: "undrain", ArgsUsage: "HOST", Usage: "allow instances on a drained host again",
-			}, changeAction("TODO %s", (*client.Client).Undrain)),
-			clientCommand(&command{
-				Name: "remove", ArgsUsage: "HOST", Usage: "remove a drained host whose daemon has stopped",
-				Flags: []cli.Flag{
-					&cli.BoolFlag{Name: "discard-wal", Usage: "give up WAL that the host has failed to archive"},
-				},
-			}, func(ctx context.Context, s *session, args []string) error {
-				return s.printChanged(s.api.RemoveHost(ctx, args[0], s.Bool("discard-wal")))
-			}),
-			{
-				Name: "reboot", ArgsUsage: "HOST...", Usage: "reboot hosts one at a time, switching over first",
-				Description: "Connects over SSH like pgctl up. Stops if the clusters do not regain their previous\n" +
-					"health after a reboot. All clusters on the hosts must be in their maintenance window.",
-				Flags: append(fleetFlags(), nowFlag(), &cli.BoolFlag{
-					Name: "force", Usage: "reboot even if a cluster accepts no writes meanwhile; see pgctl whatif",
-				}),
-				Run: rebootHosts,
-			},
-			hostUninstallCommand(),
-			{
-				Name: "serve", Hidden: true, Usage: "serve requests from pgctl up on standard input",
-				Action: func(c *cli.Context) error { return host.Serve(c.Context, c.App.Reader, c.App.Writer) },
-			},
+		Name: "serve", Hidden: true, Usage: "serve requests from pgctl up on standard input",
+		Action: func(c *cli.Context) error { return host.Serve(c.Context, c.App.Reader, c.App.Writer) },
+	}
+}
+
+func hostRemoveCommand() *command {
+	return clientCommand(&command{
+		Name: "remove", ArgsUsage: "HOST", Usage: "remove a drained host whose daemon has stopped",
+		Description: withExamples(
+			"Its certificates are revoked. Only --discard-wal needs a confirmation.",
+			"pgctl host remove db-3",
+			"pgctl host remove db-3 --discard-wal --confirm db-3"),
+		Effect: destroys,
+		Flags: []cli.Flag{
+			&cli.BoolFlag{Name: "discard-wal", Usage: "give up WAL that the host has failed to archive"},
 		},
+		Prints: []any{api.ChangeResult{}},
+	}, removeHost)
+}
+
+func removeHost(ctx context.Context, s *session, args []string) error {
+	effect := "remove host " + args[0]
+	if s.Bool("discard-wal") {
+		effect += ", and give up the WAL that it has not archived"
+	}
+
+	return s.carryOut(ctx, change{
+		effect:   effect,
+		name:     args[0],
+		harmless: !s.Bool("discard-wal"),
+		send: func(ctx context.Context) (api.ChangeResult, error) {
+			return s.api.RemoveHost(ctx, args[0], s.Bool("discard-wal"))
+		},
+	})
+}
+
+func hostRebootCommand() *command {
+	return &command{
+		Name: "reboot", ArgsUsage: "HOST...", Usage: "reboot hosts one at a time, switching over first",
+		Description: withExamples(
+			"Connects over SSH like pgctl up. Stops if the clusters do not regain their previous\n"+
+				"health after a reboot. All clusters on the hosts must be in their maintenance window.",
+			"pgctl host reboot db-1 db-2 db-3"),
+		Effect: disrupts,
+		Flags: append(fleetFlags(), nowFlag(), &cli.BoolFlag{
+			Name: "force", Usage: "reboot even if a cluster accepts no writes meanwhile; see pgctl whatif",
+		}),
+		Prints: []any{fleet.RebootPlan{}},
+		Run:    rebootHosts,
 	}
 }
 
@@ -77,7 +112,7 @@ func rebootHosts(ctx context.Context, s *session, hosts []string) error {
 		Now:       s.Bool("now"),
 		Force:     s.Bool("force"),
 		ShowPlan: func(plan fleet.RebootPlan) error {
-			return s.print(plan.Primaries, func(w io.Writer) {
+			return s.print(plan, func(w io.Writer) {
 				fmt.Fprintln(w, "HOST\tSWITCHOVERS")
 				for _, name := range plan.Hosts {
 					fmt.Fprintf(w, "%s\t%s\n", name, strings.Join(plan.Primaries[name], ", "))
@@ -85,10 +120,6 @@ func rebootHosts(ctx context.Context, s *session, hosts []string) error {
 			})
 		},
 	})
-}
-
-func hostsCommand() *command {
-	return clientCommand(&command{Name: "hosts", Usage: "list hosts and the room left on them"}, listHosts)
 }
 
 func listHosts(ctx context.Context, s *session, _ []string) error {

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/urfave/cli/v2"
@@ -15,26 +16,31 @@ import (
 // localHostFlags returns the flags of init and join, which set up the local machine without SSH.
 func localHostFlags() []cli.Flag {
 	return append(entryFlags(),
-		&cli.StringFlag{Name: "address", Usage: "`IP` for applications and other hosts; required if there are several"},
-		dryRunFlag(), yesFlag(), packagesFlag(), outputFlag())
+		&cli.StringFlag{
+			Name: "advertise-address", Usage: "IP `ADDRESS` for applications and other hosts; required if there are several",
+		},
+		packagesFlag())
 }
 
-func initCommand() *command {
+func hostInitCommand() *command {
 	return &command{
 		Name: "init", Usage: "make this machine the first host of a new installation",
 		Description: withExamples(
-			"An alternative to pgctl up that needs no SSH access; add further hosts with pgctl join.\n"+
+			"An alternative to pgctl up that needs no SSH access; add further hosts with pgctl host join.\n"+
 				"The installation's keys stay on this machine, in a file encrypted with a passphrase.",
-			"sudo pgctl init --installation prod --dc fra1"),
+			"sudo pgctl host init --installation-name prod --dc fra1"),
+		Effect: disrupts,
+		Prints: []any{[]fleet.HostPlan{}},
 		Flags: append(localHostFlags(),
-			&cli.StringFlag{Name: "installation", Value: "pgctl", Usage: "`NAME` of the new installation"},
-			caFromFlag(), reinitializeFlag(), passphraseFlag()),
+			&cli.StringFlag{Name: "installation-name", Value: "pgctl", Usage: "call it, and its context, `NEW-CONTEXT`"},
+			caFromFlag("instead of a new CA"), reinitializeFlag(), passphraseFlag()),
 		Run: initInstallation,
 	}
 }
 
 func initInstallation(ctx context.Context, s *session, _ []string) error {
-	inventory, err := localInventory(s.Context, s.String("installation"))
+	s.installation = s.String("installation-name")
+	inventory, err := localInventory(s.Context, s.installation)
 	if err != nil {
 		return err
 	}
@@ -43,24 +49,23 @@ func initInstallation(ctx context.Context, s *session, _ []string) error {
 		return err
 	}
 
-	s.progressf("\nOn the next machine, run: pgctl join %s --ca-fingerprint %s\n"+
-		"Create its token here with: pgctl token create join --role admin --expires 1h",
+	s.progressf("\nOn the next machine, run: pgctl host join %s --ca-fingerprint %s\n"+
+		"Create its token here with: pgctl access token create join --role admin --expires 1h",
 		inventory.List.Hosts[0].Address, result.CAFingerprint)
 	return nil
 }
 
-func joinCommand() *command {
+func hostJoinCommand() *command {
 	return &command{
 		Name: "join", ArgsUsage: "ADDRESS", Usage: "add this machine to an existing installation",
 		Description: withExamples(
 			"ADDRESS is the address of a Raft server. An admin token is prompted for or read from standard\n"+
 				"input. Without --ca or --ca-fingerprint you are asked to confirm the CA's fingerprint.",
-			"sudo pgctl join 10.0.0.11 --dc fra2"),
-		Flags: append(localHostFlags(),
-			&cli.StringFlag{Name: "ca", Usage: "the installation's CA certificate `FILE`"},
-			caFingerprintFlag(),
-			&cli.StringFlag{Name: "token", Usage: "`FILE` containing an admin token"}),
-		Run: joinInstallation,
+			"sudo pgctl host join 10.0.0.11 --dc fra2"),
+		Effect: disrupts,
+		Prints: []any{[]fleet.HostPlan{}},
+		Flags:  slices.Concat(localHostFlags(), []cli.Flag{caFingerprintFlag()}, someClientFlags("ca", "token-file")),
+		Run:    joinInstallation,
 	}
 }
 
@@ -75,6 +80,7 @@ func joinInstallation(ctx context.Context, s *session, args []string) error {
 		return err
 	}
 
+	s.installation = ca.Subject.CommonName
 	return fleet.Join(ctx, fleet.JoinOptions{
 		Options:    s.localOptions(),
 		Inventory:  inventory,
@@ -104,7 +110,7 @@ func localInventory(c *cli.Context, installation string) (*fleet.Inventory, erro
 		entry.Name, _, _ = strings.Cut(strings.ToLower(name), ".")
 	}
 
-	entry.Address = c.String("address")
+	entry.Address = c.String("advertise-address")
 	if entry.Address == "" {
 		entry.Address, err = fleet.LocalAddress()
 		if err != nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/pgctl/pgctl/kube"
 )
 
-func kubeCommand() *command {
+func kubeGroup() *command {
 	return &command{
 		Name: "kube", Usage: "let Kubernetes resources declare clusters",
 		Subcommands: []*command{
@@ -22,18 +22,19 @@ func kubeCommand() *command {
 				Description: withExamples(
 					"Prints RBAC rules and a Deployment, with the daemons' addresses and the CA certificate of the\n"+
 						"current context. You add the Secret pgctl-adapter-tokens, with a token for each team.",
-					"pgctl kube manifests --name production --namespace shop=acme --image IMAGE | kubectl apply -f -"),
+					"pgctl system kube manifests --kubernetes-name prod --namespace shop=acme --image IMAGE | kubectl apply -f -"),
 				Flags: kubeFlags(
 					&cli.StringFlag{Name: "image", Usage: "container `IMAGE` built from packaging/Containerfile"},
 					&cli.BoolFlag{Name: "crd", Usage: "include a CRD; only if the Zalando operator is not installed"}),
-				Run: kubeManifests,
+				Prints: []any{kube.List{}},
+				Run:    kubeManifests,
 			},
 			{
 				Name: "run", Usage: "run the adapter",
 				Description: withExamples(
 					"Creates a cluster for each postgresql resource with the annotation acid.zalan.do/controller: pgctl,\n"+
 						"and maintains its Services, EndpointSlices and Secrets. Several replicas elect a leader.",
-					"pgctl kube run --name production --namespace shop=acme --token-dir tokens"),
+					"pgctl system kube run --kubernetes-name prod --namespace shop=acme --token-dir tokens"),
 				Flags: kubeFlags(
 					&cli.StringFlag{Name: "token-dir", Usage: "`DIR` with a file per team: an admin token of that team"},
 					&cli.StringFlag{Name: "kubeconfig", Usage: "kubeconfig `FILE` (default: kubectl's, or the pod's)"},
@@ -46,18 +47,19 @@ func kubeCommand() *command {
 }
 
 func kubeFlags(more ...cli.Flag) []cli.Flag {
-	unused := func(f cli.Flag) bool { return slices.Contains([]string{"cert", "key", "token"}, f.Names()[0]) }
 	return slices.Concat([]cli.Flag{
-		&cli.StringFlag{Name: "name", Usage: "permanent `NAME` of the Kubernetes cluster, recorded in each source"},
+		&cli.StringFlag{Name: "kubernetes-name", Usage: "permanent `NAME` of the Kubernetes cluster, for its sources"},
 		&cli.StringSliceFlag{Name: "namespace", Usage: "serve a namespace, whose clusters a team owns: `NAMESPACE=TEAM`"},
 		&cli.StringSliceFlag{Name: "source-range", Usage: "`CIDR` block of the pods; added to allowedSourceRanges"},
 		&cli.StringFlag{Name: "own-namespace", Value: "pgctl", Usage: "`NAMESPACE` of the adapter itself"},
-	}, more, slices.DeleteFunc(clientFlags(), unused))
+	}, more, someClientFlags("output", "context", "address", "ca", "config"))
 }
 
 func kubeConfig(s *session) (config kube.Config, api client.Config, err error) {
 	config = kube.Config{
-		Name: s.String("name"), SourceRanges: s.StringSlice("source-range"), Namespace: s.String("own-namespace"),
+		Name:         s.String("kubernetes-name"),
+		SourceRanges: s.StringSlice("source-range"),
+		Namespace:    s.String("own-namespace"),
 	}
 	config.Teams, err = kube.ParseTeams(s.StringSlice("namespace"))
 	if err != nil {
@@ -87,7 +89,15 @@ func kubeManifests(_ context.Context, s *session, _ []string) error {
 		CA:        string(ca),
 		CRD:       s.Bool("crd"),
 	}
-	return d.WriteManifests(s.App.Writer)
+	if s.format != "json" {
+		return d.WriteManifests(s.App.Writer)
+	}
+
+	list, err := d.List()
+	if err != nil {
+		return err
+	}
+	return s.print(list, nil)
 }
 
 func kubeRun(ctx context.Context, s *session, _ []string) error {

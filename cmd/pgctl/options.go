@@ -1,12 +1,59 @@
 package main
 
-import "github.com/urfave/cli/v2"
+import (
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/pgctl/pgctl/model"
+)
 
 // The options below belong to several unrelated commands. Each has one meaning; a command only words its usage, in which
 // it must call the value as the comment does.
 
 // teamFlag takes a TEAM.
 func teamFlag(usage string) cli.Flag { return &cli.StringFlag{Name: "team", Usage: usage} }
+
+// installationFlag is the alternative to teamFlag; see session.secretOwner.
+func installationFlag(usage string) cli.Flag {
+	return &cli.BoolFlag{
+		Name: "installation", Usage: usage,
+		Action: func(c *cli.Context, _ bool) error {
+			if c.IsSet("team") {
+				return usageError("give either --team or --installation")
+			}
+			return nil
+		},
+	}
+}
+
+// roleFlag takes the rights of a caller of the API. whose completes "the role of".
+func roleFlag(value model.Role, whose string) cli.Flag {
+	usage := "`" + choices(model.CallerRoles) + "`: the role of " + whose
+	return &cli.StringFlag{Name: "role", Value: string(value), Usage: usage}
+}
+
+// expiresFlag takes a DURATION. value may be empty.
+func expiresFlag(value, usage string) cli.Flag {
+	return &cli.StringFlag{Name: "expires", Value: value, Usage: usage}
+}
+
+// dirFlag takes a DIR.
+func dirFlag(usage string, variables ...string) cli.Flag {
+	return &cli.StringFlag{Name: "dir", EnvVars: variables, Usage: usage}
+}
+
+// dcFlag takes a DC.
+func dcFlag(usage string) cli.Flag { return &cli.StringFlag{Name: "dc", Usage: usage} }
+
+// choices returns the placeholder for one of values, as in a|b.
+func choices[T ~string](values []T) string {
+	var words []string
+	for _, value := range values {
+		words = append(words, string(value))
+	}
+	return strings.Join(words, "|")
+}
 
 // hostFlag takes a HOST.
 func hostFlag(usage string) cli.Flag { return &cli.StringFlag{Name: "host", Usage: usage} }

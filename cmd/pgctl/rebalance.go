@@ -24,20 +24,20 @@ func rebalanceCommand() *command {
 			"Prints a plan and, after confirmation, switches one cluster over at a time. It waits until each\n"+
 				"accepts connections again and stops at the first failure. Clusters that are not healthy, or\n"+
 				"outside their maintenance window, are left alone. A primary returns to the primaryDataCenter\n"+
-				"of its manifest.\n\n"+
+				"of its manifest. --timeout applies to each switchover.\n\n"+
 				"With --evacuate, all primaries leave a data center and avoid it until --end-evacuation. Both need an\n"+
 				"admin. An evacuation continues if a switchover is refused, and fails in the end if a primary is left.",
-			"pgctl rebalance --dry-run",
-			"pgctl rebalance --yes",
-			"pgctl rebalance --evacuate fra1 --now",
-			"pgctl rebalance --end-evacuation --now"),
+			"pgctl host rebalance --dry-run",
+			"pgctl host rebalance --yes",
+			"pgctl host rebalance --evacuate fra1 --now",
+			"pgctl host rebalance --end-evacuation --now"),
+		Effect: disrupts,
+		Prints: []any{rebalance.Plan{}},
 		Flags: []cli.Flag{
-			&cli.StringFlag{Name: "evacuate", Usage: "move all primaries out of the data center with this `NAME`"},
+			&cli.StringFlag{Name: "evacuate", Usage: "move all primaries out of data center `DC`"},
 			&cli.BoolFlag{Name: "end-evacuation", Usage: "move primaries back to the evacuated data center"},
-			dryRunFlag(),
 			nowFlag(),
-			yesFlag(),
-			durationFlag("timeout", defaultWaitTimeout, "maximum `DURATION` of each switchover"),
+			timeoutFlag(defaultWaitTimeout),
 		},
 	}, rebalancePrimaries)
 }
@@ -51,11 +51,10 @@ func rebalancePrimaries(ctx context.Context, s *session, _ []string) error {
 		return err
 	}
 
-	err = s.print(plan, func(w io.Writer) { printRebalancePlan(w, plan) })
-	if err != nil || s.Bool("dry-run") {
+	if err := s.print(plan, func(w io.Writer) { printRebalancePlan(w, plan) }); err != nil {
 		return err
 	}
-	if len(plan.Moves) > 0 {
+	if len(plan.Moves) > 0 && !s.Bool("dry-run") {
 		if err := s.confirm("disrupt connected applications with each switchover"); err != nil {
 			return err
 		}
@@ -66,6 +65,10 @@ func rebalancePrimaries(ctx context.Context, s *session, _ []string) error {
 		if err := s.setEvacuated(ctx, options.Evacuate); err != nil {
 			return err
 		}
+	}
+	if s.Bool("dry-run") {
+		s.noteChange(len(plan.Moves) > 0)
+		return nil
 	}
 
 	for n, m := range plan.Moves {
@@ -89,7 +92,8 @@ func (s *session) setEvacuated(ctx context.Context, center string) error {
 	if center != "" {
 		value = strconv.Quote(center)
 	}
-	_, err := s.api.PutSetting(ctx, placement.EvacuatedDataCenter.Name, []byte(value), nil)
+	out, err := s.api.PutSetting(s.orDryRun(ctx), placement.EvacuatedDataCenter.Name, []byte(value), nil)
+	s.noteChange(out.Changed)
 	return err
 }
 
@@ -105,7 +109,8 @@ func (s *session) checkEvacuated(ctx context.Context, options rebalance.Options)
 			WithHint("see above why; run this again, with --now outside maintenance windows, or use pgctl switchover")
 	}
 
-	s.progressf("data center %s has no primary; to move them back, run pgctl rebalance --end-evacuation", plan.Evacuated)
+	s.progressf("data center %s has no primary; to move them back, run pgctl host rebalance --end-evacuation",
+		plan.Evacuated)
 	return nil
 }
 
@@ -117,7 +122,7 @@ func (s *session) movePrimary(ctx context.Context, m rebalance.Move) error {
 	}
 	if !before.Settled() || before.Primary != m.From.Instance {
 		return model.Errorf(model.CodeConflict, "%s has changed since the plan was made: %s", m.Cluster, before.Summary).
-			WithHint("run pgctl rebalance again")
+			WithHint("run pgctl host rebalance again")
 	}
 	if wait := before.Maintenance.WindowWait(); wait != nil && !s.Bool("now") {
 		s.progressf("%s: left alone: it %s", m.Cluster, wait.Message)
@@ -127,9 +132,11 @@ func (s *session) movePrimary(ctx context.Context, m rebalance.Move) error {
 	s.startSwitchoverNotice(m.Cluster, m.To.Instance)
 	defer s.slowNotice.Stop()
 	out, err := s.api.Switchover(ctx, m.Cluster, api.PromotionRequest{To: m.To.Instance, Now: s.Bool("now")})
-	if err != nil {
+	if err != nil || !out.Changed {
 		return err
 	}
+
+	s.noteChange(true)
 	return s.await(ctx, out.Operation)
 }
 

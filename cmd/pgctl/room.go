@@ -11,7 +11,7 @@ import (
 	"github.com/pgctl/pgctl/model/placement"
 )
 
-// hostWithRoom is a host as pgctl hosts prints it.
+// hostWithRoom is a host as pgctl host list prints it.
 type hostWithRoom struct {
 	api.HostDetail
 	Room *api.HostRoom `json:"room,omitempty"` // nil if the host does not report its capacity

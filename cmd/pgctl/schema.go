@@ -2,7 +2,9 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 
+	"github.com/pgctl/pgctl/api/output"
 	manifests "github.com/pgctl/pgctl/manifest"
 )
 
@@ -11,9 +13,14 @@ func schemaCommand() *command {
 		Name: "schema", Usage: "print the JSON Schema of a cluster manifest, for editors",
 		Description: withExamples("Editors with the YAML language server use it for a file that begins with\n"+
 			"# yaml-language-server: $schema=pgctl.schema.json",
-			"pgctl schema > pgctl.schema.json"),
+			"pgctl manifest schema > pgctl.schema.json"),
+		Prints: []any{output.Document{}},
 		Run: func(_ context.Context, s *session, _ []string) error {
-			return encode(s.App.Writer, "json", manifests.Schema())
+			text, err := json.Marshal(manifests.Schema())
+			if err != nil {
+				return err
+			}
+			return s.printObject(text)
 		},
 	}
 }

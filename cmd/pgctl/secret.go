@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -16,46 +17,66 @@ import (
 )
 
 func secretGroup() *command {
-	flags := func(more ...cli.Flag) []cli.Flag {
-		team := &cli.StringFlag{Name: "team", Usage: "the secret's `TEAM` (default: your token's, or none)"}
-		installation := &cli.BoolFlag{
-			Name: "installation", Usage: "a secret for settings, which no manifest can name",
-			Action: func(c *cli.Context, _ bool) error {
-				if c.IsSet("team") {
-					return usageError("give either --team or --installation")
-				}
-				return nil
-			},
-		}
-		return append([]cli.Flag{team, installation}, more...)
-	}
+	return group("secret", "store, show, list or delete secrets",
+		secretSetCommand(), secretGetCommand(), secretListCommand(), secretDeleteCommand())
+}
 
-	return &command{
-		Name: "secret", Usage: "store, show, list or delete secrets",
-		Subcommands: []*command{
-			clientCommand(&command{
-				Name: "set", ArgsUsage: "NAME [KEY=VALUE...]", Usage: "create a secret, or replace all of its keys",
-				Description: withExamples(
-					"Other users of this machine can see a VALUE in the process list; --from-file avoids that.",
-					"pgctl secret set shop-tls --team acme --from-file tls.crt=server.crt --from-file tls.key=server.key",
-					"pgctl secret set app.shop.credentials.postgresql.acid.zalan.do --team acme --from-file password=-",
-					"pgctl secret set snapshot-key --installation --from-file AGE_SECRET_KEY=snapshot.key"),
-				Flags: flags(append(passwordFlags(), dryRunFlag(), confirmLossFlag("secret"), &cli.StringSliceFlag{
-					Name: "from-file", Usage: "read a value from a file, given as `KEY=PATH`; - is standard input",
-				})...),
-			}, setSecret),
-			clientCommand(&command{
-				Name: "get", ArgsUsage: "NAME [KEY]", Usage: "print a secret, or exactly the value of one key",
-				Flags: flags(),
-			}, getSecret),
-			clientCommand(&command{Name: "list", Usage: "list secrets without their values", Flags: flags()}, listSecrets),
-			clientCommand(&command{
-				Name: "delete", ArgsUsage: "NAME", Usage: "delete a secret that nothing needs",
-				Flags: flags(confirmLossFlag("secret")),
-			}, func(ctx context.Context, s *session, args []string) error {
-				return s.printChanged(s.api.DeleteSecret(ctx, s.secretOwner(), args[0]))
-			}),
-		},
+func secretSetCommand() *command {
+	return clientCommand(&command{
+		Name: "set", ArgsUsage: "SECRET [KEY=VALUE...]", Usage: "create a secret, or replace all of its keys",
+		Description: withExamples(
+			"Other users of this machine can see a VALUE in the process list; --from-file avoids that.\n"+
+				"Only a change that makes backups unreadable needs --confirm.",
+			"pgctl secret set shop-tls --team acme --from-file tls.crt=server.crt --from-file tls.key=server.key",
+			"pgctl secret set app.shop.credentials.postgresql.acid.zalan.do --team acme --from-file password=-",
+			"pgctl secret set snapshot-key --installation --from-file AGE_SECRET_KEY=snapshot.key"),
+		Effect:  destroys,
+		Timeout: time.Minute,
+		Flags: append(secretOwnerFlags(), &cli.StringSliceFlag{
+			Name: "from-file", Usage: "read a value from a file, given as `KEY=PATH`; - is standard input",
+		}),
+		Prints: []any{[]api.SecretPlan{}},
+	}, setSecret)
+}
+
+func secretGetCommand() *command {
+	return clientCommand(&command{
+		Name: "get", ArgsUsage: "SECRET [KEY]", Usage: "print a secret, or exactly the value of one key",
+		Description: withExamples(
+			"In JSON and YAML, the values are in base64.",
+			"pgctl secret get shop-tls tls.crt --team acme"),
+		Flags:  secretOwnerFlags(),
+		Prints: []any{api.Secret{}},
+	}, getSecret)
+}
+
+func secretListCommand() *command {
+	return clientCommand(&command{
+		Name: "list", Usage: "list secrets without their values",
+		Description: withExamples(
+			"Shows the keys of each, and what uses it.",
+			"pgctl secret list --team acme"),
+		Flags:  secretOwnerFlags(),
+		Prints: []any{[]api.SecretEntry{}},
+	}, listSecrets)
+}
+
+func secretDeleteCommand() *command {
+	return clientCommand(&command{
+		Name: "delete", ArgsUsage: "SECRET", Usage: "delete a secret that nothing needs",
+		Description: withExamples(
+			"Only a deletion that makes backups unreadable needs --confirm.",
+			"pgctl secret delete shop-tls --team acme"),
+		Effect: destroys,
+		Flags:  secretOwnerFlags(),
+		Prints: []any{api.ChangeResult{}},
+	}, deleteSecret)
+}
+
+func secretOwnerFlags() []cli.Flag {
+	return []cli.Flag{
+		teamFlag("the secret's `TEAM` (default: your token's, or none)"),
+		installationFlag("a secret for settings, which no manifest can name"),
 	}
 }
 
@@ -88,6 +109,7 @@ func setSecret(ctx context.Context, s *session, args []string) (err error) {
 		return err
 	}
 
+	s.noteChange(slices.ContainsFunc(out.Secrets, changesSecret))
 	tense := "was"
 	if s.Bool("dry-run") {
 		tense = "will be"
@@ -95,7 +117,25 @@ func setSecret(ctx context.Context, s *session, args []string) (err error) {
 	if err := s.print(out.Secrets, func(w io.Writer) { printSecretPlans(w, out.Secrets, tense) }); err != nil {
 		return err
 	}
-	return s.awaitPasswords(ctx, out.Operations...)
+
+	for _, id := range out.Operations { // they put new passwords into effect
+		if err := s.follow(ctx, id); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func changesSecret(p api.SecretPlan) bool { return p.Action != api.ActionNone }
+
+func deleteSecret(ctx context.Context, s *session, args []string) error {
+	return s.carryOut(ctx, change{
+		effect:   "delete secret " + s.secretOwner().Qualify(args[0]),
+		harmless: true, // otherwise the daemon demands --confirm
+		send: func(ctx context.Context) (api.ChangeResult, error) {
+			return s.api.DeleteSecret(ctx, s.secretOwner(), args[0])
+		},
+	})
 }
 
 func printSecretPlans(w io.Writer, plans []api.SecretPlan, tense string) {
@@ -130,7 +170,8 @@ func getSecret(ctx context.Context, s *session, args []string) error {
 			WithHint("its keys are %s", strings.Join(keys, ", "))
 	}
 	if s.format != "table" {
-		return s.print(value, nil)
+		out.Data = map[string][]byte{args[1]: value}
+		return s.print(out.Secret, nil)
 	}
 	_, err = s.raw.Write(value)
 	return err
@@ -200,7 +241,7 @@ func (s *session) planSecrets(ctx context.Context, files []manifest) (out manife
 }
 
 func (m manifestSecrets) hasChanges() bool {
-	return slices.ContainsFunc(m.plans, func(p api.SecretPlan) bool { return p.Action != api.ActionNone })
+	return slices.ContainsFunc(m.plans, changesSecret)
 }
 
 // cover returns an error if a cluster needs a secret that neither exists nor is among m.

@@ -167,6 +167,21 @@ func (s *session) printEntry(value any, table func(w io.Writer)) error {
 	return s.print(value, table)
 }
 
+// printObject is like print for a JSON object that has no table, and whose fields are no stable format. The command
+// Prints an output.Document.
+func (s *session) printObject(text json.RawMessage) error {
+	s.slowNotice.Stop()
+	if s.format == "table" {
+		return encode(s.App.Writer, "json", text)
+	}
+
+	var document output.Document
+	if err := json.Unmarshal(text, &document); err != nil {
+		return err
+	}
+	return s.print(document, nil)
+}
+
 func (s *session) printDocument(values ...any) error {
 	document, err := output.New(values...)
 	if err != nil {

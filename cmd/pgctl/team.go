@@ -12,27 +12,42 @@ import (
 	"github.com/pgctl/pgctl/api/client"
 )
 
-func teamCommand() *command {
-	return &command{
-		Name: "team", Usage: "list the members of teams, or manage PostgresTeam resources",
-		Subcommands: []*command{
-			clientCommand(&command{
-				Name: "list", Usage: "list who has access to each team's clusters",
-			}, showAction((*client.Client).Teams, printTeams)),
-			clientCommand(&command{
-				Name: "apply", Usage: "create or replace the PostgresTeam resources in a file",
-				Description: withExamples("A PostgresTeam gives other teams and people access to a team's clusters.",
-					"pgctl team apply -f teams.yaml --dry-run"),
-				Flags: []cli.Flag{
-					&cli.StringFlag{Name: "file", Aliases: []string{"f"}, Usage: "manifest `FILE`, or - for standard input"},
-					&cli.BoolFlag{Name: "dry-run", Usage: "only show the changes"},
-				},
-			}, applyTeams),
-			clientCommand(&command{
-				Name: "delete", ArgsUsage: "NAME", Usage: "delete a PostgresTeam; the people it added lose their logins",
-			}, changeAction("TODO %s", (*client.Client).DeletePostgresTeam)),
-		},
-	}
+func teamGroup() *command {
+	return group("team", "list the members of teams, or manage PostgresTeam resources",
+		teamListCommand(), teamApplyCommand(), teamDeleteCommand())
+}
+
+func teamListCommand() *command {
+	return clientCommand(&command{
+		Name: "list", Usage: "list who has access to each team's clusters",
+		Description: withExamples(
+			"Also lists the PostgresTeam resources.",
+			"pgctl access team list"),
+		Prints: []any{api.Teams{}},
+	}, showAction((*client.Client).Teams, printTeams))
+}
+
+func teamApplyCommand() *command {
+	return clientCommand(&command{
+		Name: "apply", ArgsUsage: "-f FILE|-", Usage: "create or replace the PostgresTeam resources in a file",
+		Description: withExamples(
+			"A PostgresTeam gives other teams and people access to a team's clusters.",
+			"pgctl access team apply -f teams.yaml --dry-run"),
+		Effect: modifies,
+		Flags:  []cli.Flag{fileFlag("manifest `FILE`, or - for standard input")},
+		Prints: []any{api.PostgresTeamsResult{}},
+	}, applyTeams)
+}
+
+func teamDeleteCommand() *command {
+	return clientCommand(&command{
+		Name: "delete", ArgsUsage: "TEAM", Usage: "delete a PostgresTeam",
+		Description: withExamples(
+			"The people that it has added lose their logins.",
+			"pgctl access team delete acme"),
+		Effect: disrupts,
+		Prints: []any{api.ChangeResult{}},
+	}, changeAction("delete PostgresTeam %s, and lock out whom it has added", (*client.Client).DeletePostgresTeam))
 }
 
 func printTeams(s *session, out api.Teams) error {
@@ -66,6 +81,7 @@ func applyTeams(ctx context.Context, s *session, _ []string) error {
 		return err
 	}
 
+	s.noteChange(out.Changed)
 	return s.print(out, func(w io.Writer) {
 		for _, warning := range out.Warnings {
 			s.progressf("warning: %s", warning)

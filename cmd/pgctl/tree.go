@@ -22,7 +22,7 @@ func commands() []*command {
 			upCommand(), doctorCommand(), whatifCommand(), hostGroup(), secretGroup(), accessGroup(), systemGroup()),
 		category("On this machine",
 			contextGroup(), devGroup(), versionCommand(), completionCommand(), helpCommand()),
-		hidden(daemonCommand(), guardCommand(), walCommand(), jobCommand(), manCommand()),
+		hidden(daemonCommand(), guardCommand(), vipGuardGroup(), walCommand(), jobCommand(), manCommand()),
 	)
 }
 
@@ -73,18 +73,18 @@ func migrationGroup() *command {
 
 func manifestGroup() *command {
 	return group("manifest", "validate or export manifests, or apply them from git",
-		validateCommand(), exportCommand(), schemaCommand(), syncCommand())
+		validateCommand(), exportCommand(), schemaCommand(), gitGroup())
 }
 
 func accessGroup() *command {
 	return group("access", "manage API tokens, teams, keys and certificates",
-		tokenCommand(), teamCommand(), keysCommand(), caCommand(), revokeCommand())
+		tokenGroup(), teamGroup(), keyGroup(), certificateGroup())
 }
 
 func systemGroup() *command {
 	return group("system", "upgrade or recover pgctl; settings, webhooks, virtual IPs, DNS, Kubernetes, Raft",
-		upgradeCommand(), settingsCommand(), webhookCommand(), vipCommand(), dnsCommand(), kubeCommand(), raftCommand(),
-		debugCommand())
+		systemUpgradeCommand(), systemRollbackCommand(),
+		settingGroup(), webhookGroup(), vipGroup(), dnsGroup(), kubeGroup(), raftGroup(), debugGroup())
 }
 
 func contextGroup() *command {

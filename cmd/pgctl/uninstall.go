@@ -16,8 +16,10 @@ func hostUninstallCommand() *command {
 				"an installation without clusters, name all its hosts. PostgreSQL, released clusters, data\n"+
 				"directories, their owners, volumes and backup repositories stay.",
 			"pgctl host uninstall db-4 --dry-run", "pgctl host uninstall db-1 db-2 db-3"),
-		Flags: fleetFlags(),
-		Run:   uninstallHosts,
+		Effect: disrupts,
+		Prints: []any{[]fleet.HostPlan{}},
+		Flags:  fleetFlags(),
+		Run:    uninstallHosts,
 	}
 }
 

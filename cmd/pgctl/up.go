@@ -30,7 +30,9 @@ func upCommand() *command {
 			"pgctl up -f hosts.yaml --dry-run",
 			"pgctl up -f hosts.yaml",
 			"pgctl up -f new-hosts.yaml --reinitialize"),
-		Flags: append(upFlags(), caFromFlag(), reinitializeFlag()),
+		Effect: disrupts,
+		Prints: []any{[]fleet.HostPlan{}},
+		Flags:  append(upFlags(), caFromFlag("for a new installation"), reinitializeFlag()),
 		Run: func(ctx context.Context, s *session, _ []string) error {
 			inventory, err := s.readInventory()
 			if err != nil {
@@ -49,8 +51,10 @@ func hostAddCommand() *command {
 			"Adds an entry to the saved host list and runs pgctl up. If you maintain your own host list,\n"+
 				"add the host there too.",
 			"pgctl host add admin@10.0.3.11 --dc ams1 --label disk=nvme"),
-		Flags: slices.Concat(entryFlags(), upFlags()),
-		Run:   addHost,
+		Effect: disrupts,
+		Prints: []any{[]fleet.HostPlan{}},
+		Flags:  slices.Concat(entryFlags(), upFlags()),
+		Run:    addHost,
 	}
 }
 
@@ -75,10 +79,15 @@ func addHost(ctx context.Context, s *session, args []string) error {
 func hostReplaceCommand() *command {
 	return &command{
 		Name: "replace", ArgsUsage: "HOST [ADDRESS]", Usage: "set up a new machine under the name of a lost host",
-		Description: "The host's instances are cloned from their primaries. If the SSH address changed, give it\n" +
-			"as " + sshDestination + ". The old machine must never be started again.",
-		Flags: upFlags(),
-		Run:   replaceHost,
+		Description: withExamples(
+			"The host's instances are cloned from their primaries. If the SSH address changed, give it\n"+
+				"as "+sshDestination+". The old machine must never be started again.",
+			"pgctl host replace db-2",
+			"pgctl host replace db-2 admin@10.0.2.12"),
+		Effect: disrupts,
+		Prints: []any{[]fleet.HostPlan{}},
+		Flags:  upFlags(),
+		Run:    replaceHost,
 	}
 }
 
@@ -109,8 +118,8 @@ func packagesFlag() cli.Flag {
 	return &cli.StringFlag{Name: "packages", Usage: "`DIR` of PostgreSQL packages and dependencies, for offline hosts"}
 }
 
-func caFromFlag() cli.Flag {
-	return &cli.StringFlag{Name: "ca-from", Usage: "`DIR` with the ca.pem and ca-key.pem for a new installation"}
+func caFromFlag(purpose string) cli.Flag {
+	return &cli.StringFlag{Name: "ca-from", Usage: "`DIR` with ca.pem and ca-key.pem, " + purpose}
 }
 
 func reinitializeFlag() cli.Flag {
@@ -134,9 +143,9 @@ func (s *session) up(ctx context.Context, opts fleet.UpOptions) (fleet.UpResult,
 		return result, err
 	}
 
-	next := "apply -f FILE --wait"
+	next := "apply -f FILE"
 	if opts.Reinitialize {
-		next = "backup recover --kit FILE --dry-run"
+		next = "system recover --kit-file FILE --dry-run"
 	}
 	s.progressf("%s is running: %s, %s\n\nTry: %s %s; %[4]s doctor",
 		result.Name, english.Plural(result.Hosts, "host", ""), english.Plural(result.Servers, "server", ""),

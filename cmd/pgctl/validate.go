@@ -19,12 +19,13 @@ func validateCommand() *command {
 	return &command{
 		Name: "validate", ArgsUsage: "-f FILE|DIR|-", Usage: "check manifests without a daemon",
 		Description: withExamples(
-			"Reads a directory recursively, as pgctl sync does, and exits with status 2 if a file is invalid.\n"+
+			"Reads a directory recursively, as a git source does, and exits with status 2 if a file is invalid.\n"+
 				"Only pgctl diff can check what depends on the installation: the names and values of most\n"+
 				"PostgreSQL parameters, secrets, and changes that are refused.",
-			"pgctl validate -f databases/"),
-		Flags: []cli.Flag{manifestsFlag(), outputFlag()},
-		Run:   validate,
+			"pgctl manifest validate -f databases/"),
+		Flags:  []cli.Flag{manifestsFlag()},
+		Prints: []any{[]gitsync.Validation{}},
+		Run:    validate,
 	}
 }
 

@@ -13,44 +13,67 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-func webhookCommand() *command {
-	return &command{
-		Name: "webhook", Usage: "send events to Slack, Mattermost, Alertmanager or a service of your own",
-		Subcommands: []*command{
-			webhookSubcommand(&command{
-				Name: "set", Usage: "create or change the webhook of a team or of the installation",
-				Description: withExamples(
-					"Options that you omit stay as they are. A new webhook has the format slack, which Mattermost\n"+
-						"shares, and the events error, warning and primary.steady. Its signing key is printed once.",
-					"pgctl webhook set --team acme --url-file -",
-					"pgctl webhook set --installation --url-file url.txt --format alertmanager --events 'error,backup.*'"),
-				Flags: []cli.Flag{
-					&cli.StringFlag{Name: "url-file", Usage: "read the URL, a secret, from `FILE`; - is standard input"},
-					&cli.StringFlag{Name: "format", Usage: "slack, alertmanager or json"},
-					&cli.StringFlag{Name: "events", Usage: "comma-separated `LIST` of severities and kinds of events"},
-					&cli.BoolFlag{Name: "new-key", Usage: "replace the signing key"},
-				},
-			}, setWebhook),
-			clientCommand(&command{Name: "list", Usage: "list webhooks and how their deliveries go"},
-				showAction((*client.Client).Webhooks, printWebhooks)),
-			webhookSubcommand(&command{Name: "test", Usage: "send an event and wait until it is delivered"},
-				func(ctx context.Context, s *session, owner model.Owner) error {
-					s.progressf("waiting for the delivery, which can take 10 s")
-					return s.printChanged(s.api.TestWebhook(ctx, owner))
-				}),
-			webhookSubcommand(&command{Name: "delete", Usage: "delete a webhook"},
-				func(ctx context.Context, s *session, owner model.Owner) error {
-					return s.printChanged(s.api.DeleteWebhook(ctx, owner))
-				}),
-		},
-	}
+func webhookGroup() *command {
+	return group("webhook", "send events to Slack, Mattermost, Alertmanager or a service of your own",
+		webhookSetCommand(), webhookListCommand(), webhookTestCommand(), webhookDeleteCommand())
 }
 
-// webhookSubcommand adds the flags that select one webhook.
-func webhookSubcommand(c *command, do func(context.Context, *session, model.Owner) error) *command {
+func webhookSetCommand() *command {
+	return webhookCommand(&command{
+		Name: "set", Usage: "create or change the webhook of a team or of the installation",
+		Description: withExamples(
+			"Options that you omit stay as they are. A new webhook has the format slack, which Mattermost\n"+
+				"shares, and the events error, warning and primary.steady. Its signing key is printed once.",
+			"pgctl system webhook set --team acme --url-file -",
+			"pgctl system webhook set --installation --url-file url.txt --format alertmanager --events 'error,backup.*'"),
+		Effect: modifies,
+		Flags: []cli.Flag{
+			&cli.StringFlag{Name: "url-file", Usage: "read the URL, a secret, from `FILE`; - is standard input"},
+			formatFlag("send the events as `" + choices(api.WebhookFormats) + "`"),
+			&cli.StringFlag{Name: "events", Usage: "comma-separated `LIST` of severities and kinds of events"},
+			&cli.BoolFlag{Name: "new-key", Usage: "replace the signing key"},
+		},
+		Prints: []any{api.WebhookResult{}},
+	}, setWebhook)
+}
+
+func webhookListCommand() *command {
+	return clientCommand(&command{
+		Name: "list", Usage: "list webhooks and how their deliveries go",
+		Description: withExamples(
+			"Their URLs are secrets, and are not shown.",
+			"pgctl system webhook list"),
+		Prints: []any{[]api.Webhook{}},
+	}, showAction((*client.Client).Webhooks, printWebhooks))
+}
+
+func webhookTestCommand() *command {
+	return webhookCommand(&command{
+		Name: "test", Usage: "send an event and wait until it is delivered",
+		Description: withExamples(
+			"Fails if the receiver does not accept it.",
+			"pgctl system webhook test --team acme"),
+		Effect: modifies,
+		Prints: []any{api.ChangeResult{}},
+	}, testWebhook)
+}
+
+func webhookDeleteCommand() *command {
+	return webhookCommand(&command{
+		Name: "delete", Usage: "delete a webhook",
+		Description: withExamples(
+			"Its URL and signing key are deleted with it.",
+			"pgctl system webhook delete --team acme"),
+		Effect: modifies,
+		Prints: []any{api.ChangeResult{}},
+	}, deleteWebhook)
+}
+
+// webhookCommand adds the flags that select one webhook.
+func webhookCommand(c *command, do func(context.Context, *session, model.Owner) error) *command {
 	c.Flags = append([]cli.Flag{
-		&cli.StringFlag{Name: "team", Usage: "the webhook of `TEAM`, which gets the events of its clusters"},
-		&cli.BoolFlag{Name: "installation", Usage: "the webhook that gets the events of all clusters and hosts"},
+		teamFlag("the webhook of `TEAM`, which gets the events of its clusters"),
+		installationFlag("the webhook that gets the events of all clusters and hosts"),
 	}, c.Flags...)
 	return clientCommand(c, func(ctx context.Context, s *session, _ []string) error {
 		if s.Bool("installation") == (s.String("team") != "") {
@@ -76,14 +99,19 @@ func setWebhook(ctx context.Context, s *session, owner model.Owner) error {
 		}
 	}
 
-	out, err := s.api.PutWebhook(ctx, owner, request)
+	out, err := s.api.PutWebhook(s.orDryRun(ctx), owner, request)
 	if err != nil {
 		return err
 	}
 
+	s.noteChange(out.Changed)
+	verb := "gets"
+	if s.Bool("dry-run") && out.Changed {
+		verb = "would get"
+	}
 	return s.print(out, func(w io.Writer) {
-		fmt.Fprintf(w, "the webhook of %s gets %s in the format %s\n", owner.Describe(), strings.Join(out.Events, ", "),
-			out.Format)
+		fmt.Fprintf(w, "the webhook of %s %s %s in the format %s\n",
+			owner.Describe(), verb, strings.Join(out.Events, ", "), out.Format)
 		if out.Key != "" {
 			fmt.Fprintln(w, "its signing key is", out.Key)
 		}
@@ -101,5 +129,22 @@ func printWebhooks(s *session, out api.Webhooks) error {
 			fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%s\t%s\n", h.Owner, orDash(string(h.Format)),
 				orDash(strings.Join(h.Events, ",")), h.Pending, delivered, orDash(h.Error))
 		}
+	})
+}
+
+func testWebhook(ctx context.Context, s *session, owner model.Owner) error {
+	if !s.Bool("dry-run") {
+		s.progressf("waiting for the delivery, which can take 10 s")
+	}
+	return s.carryOut(ctx, change{
+		effect: "send an event to the webhook of " + owner.Describe(),
+		send:   func(ctx context.Context) (api.ChangeResult, error) { return s.api.TestWebhook(ctx, owner) },
+	})
+}
+
+func deleteWebhook(ctx context.Context, s *session, owner model.Owner) error {
+	return s.carryOut(ctx, change{
+		effect: "delete the webhook of " + owner.Describe(),
+		send:   func(ctx context.Context) (api.ChangeResult, error) { return s.api.DeleteWebhook(ctx, owner) },
 	})
 }

@@ -20,6 +20,9 @@ const (
 	Never  Policy = "never"
 )
 
+// Policies lists the valid policies.
+var Policies = []Policy{Auto, Always, Never}
+
 // PolicyOf returns the policy of a host with the given setting. A witness exists to vote, so Auto means Always for it.
 func PolicyOf(setting string, witness bool) Policy {
 	if witness && (setting == "" || Policy(setting) == Auto) {

@@ -368,9 +368,8 @@ func (c *Daemon) validateCluster() error {
 	for _, v := range initial {
 		names = append(names, v.Name)
 	}
-	policies := []string{string(voters.Auto), string(voters.Always), string(voters.Never)}
 	switch {
-	case !slices.Contains(policies, c.Cluster.MayServe):
+	case !slices.Contains(voters.Policies, voters.Policy(c.Cluster.MayServe)):
 		return model.Invalid("cluster.may_serve", "%q is not one of auto, always, never", c.Cluster.MayServe)
 	case c.Witness && c.Cluster.MayServe == string(voters.Never):
 		return model.Invalid("cluster.may_serve", "cannot be never on a witness, which is always a server")

@@ -23,7 +23,7 @@ import (
 	"github.com/pgctl/pgctl/provision/host"
 )
 
-// Options holds the settings common to all operations. Progress is required.
+// Options holds the settings common to all operations. The functions are required.
 type Options struct {
 	// SSH connects to the hosts. If it is nil, the only host is the local machine, and the caller must be root.
 	SSH *provision.Dialer
@@ -34,8 +34,10 @@ type Options struct {
 	Version string
 	// DryRun stops the operation after its plan has been shown.
 	DryRun bool
-	// Confirm is asked before the plan is applied; false ends the operation with CodeRefused. Nil means yes.
-	Confirm func(question string) bool
+	// Confirm is called before a plan is applied, with a phrase that completes "this would". Its error ends the operation.
+	Confirm func(effect string) error
+	// Changed is called at least once if the operation changes the hosts or the installation or, with DryRun, would.
+	Changed func()
 	// Progress prints one line. It may be called concurrently.
 	Progress func(format string, args ...any)
 }
@@ -48,6 +50,8 @@ type fleet struct {
 	platform string // OS and architecture of binary
 	targets  []*target
 	api      *client.Client // client for the Raft servers; set by connectAPI
+
+	postponed []string // clusters with a restart that waits for their maintenance window
 }
 
 // openFleet prepares an operation on an existing installation. It does not connect yet.
@@ -61,11 +65,15 @@ func openFleet(opts Options, list *provision.HostList) (*fleet, error) {
 	return f, f.loadBinary()
 }
 
-func (f *fleet) confirm(question string) error {
-	if f.Confirm == nil || f.Confirm(question) {
-		return nil
+// approve has a plan that is not empty confirmed, except in a dry run, and reports it as a change.
+func (f *fleet) approve(effect string) error {
+	if !f.DryRun {
+		if err := f.Confirm(effect); err != nil {
+			return err
+		}
 	}
-	return model.Errorf(model.CodeRefused, "nothing was done").WithHint("use --yes to confirm")
+	f.Changed()
+	return nil
 }
 
 // loadBinary reads the binary to install on the hosts.

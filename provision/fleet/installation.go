@@ -283,7 +283,7 @@ func (i *installation) chooseServers(hosts []provision.HostEntry) error {
 
 // validateHosts rejects invalid server policies and a changed address of an initial server.
 func (i *installation) validateHosts(hosts []provision.HostEntry) error {
-	policies := []voters.Policy{"", voters.Auto, voters.Always, voters.Never}
+	policies := append([]voters.Policy{""}, voters.Policies...)
 	for _, h := range hosts {
 		at := slices.IndexFunc(i.Servers, func(s initialServer) bool { return s.Name == h.Name })
 		switch {

@@ -58,11 +58,10 @@ func Join(ctx context.Context, opts JoinOptions) error {
 		return in.resumeJoin(ctx, t)
 	}
 
-	if _, err := in.showPlan(); err != nil || in.DryRun {
+	if _, err := in.showPlan(); err != nil {
 		return err
 	}
-	name := opts.CA.Subject.CommonName
-	if err := in.confirm("Add this machine to " + name + " as host " + t.entry.Name + "?"); err != nil {
+	if err := in.approve("add this machine as host " + t.entry.Name); err != nil || in.DryRun {
 		return err
 	}
 
@@ -81,7 +80,7 @@ func Join(ctx context.Context, opts JoinOptions) error {
 	if err := in.awaitRegistration(ctx, server); err != nil {
 		return err
 	}
-	in.Progress("%s is a host of %s", t.entry.Name, name)
+	in.Progress("%s is a host of %s", t.entry.Name, opts.CA.Subject.CommonName)
 	return nil
 }
 
@@ -96,6 +95,9 @@ func (in *installer) resumeJoin(ctx context.Context, t *target) error {
 	facts.LacksExtensions = nil
 	desired := host.DesiredState{Units: []string{host.DaemonUnit, host.GuardUnit}}
 	t.steps = desired.Plan(&facts)
+	if len(t.steps) > 0 {
+		in.Changed()
+	}
 
 	if !in.DryRun {
 		if err := in.applySteps(ctx, t); err != nil {

@@ -48,7 +48,14 @@ func (f *fleet) restartClusters(ctx context.Context, now bool) error {
 			return err
 		}
 	}
-	return f.awaitHealth(ctx, requested)
+	if err := f.awaitHealth(ctx, requested); err != nil || len(f.postponed) == 0 {
+		return err
+	}
+
+	slices.Sort(f.postponed)
+	return model.Pendingf("the packages are upgraded; restarts wait for the maintenance window of %s",
+		strings.Join(slices.Compact(f.postponed), ", ")).
+		WithHint("they need no further command; to restart at once, run pgctl upgrade minor --now")
 }
 
 // awaitRestart waits until some of the operations have succeeded or wait for their maintenance window, and returns the
@@ -65,7 +72,10 @@ func (f *fleet) awaitRestart(ctx context.Context, ids []model.OperationID) (left
 				return false, "", op.Err()
 			case op.Wait != nil && (op.Wait.For == model.WaitFailure || op.Wait.For == model.WaitOperator):
 				return false, "", op.Unfinished()
-			case !op.Active() || (op.Wait != nil && op.Wait.For == model.WaitWindow):
+			case !op.Active():
+				f.Progress("%s: %s", op.Cluster, op.Describe())
+			case op.Wait != nil && op.Wait.For == model.WaitWindow:
+				f.postponed = append(f.postponed, op.Cluster)
 				f.Progress("%s: %s", op.Cluster, op.Describe())
 			default:
 				left = append(left, op.ID)
@@ -92,6 +102,7 @@ func (f *fleet) restartPoolers(ctx context.Context, now bool) error {
 			}
 			if wait := c.Maintenance.WindowWait(); wait != nil && !now {
 				f.Progress("%s: the pooler on %s %s", c.Name, t.entry.Name, wait.Message)
+				f.postponed = append(f.postponed, c.Name)
 				continue
 			}
 

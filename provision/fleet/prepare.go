@@ -317,6 +317,7 @@ func (in *installer) renewKit(ctx context.Context) error {
 	if _, err := WriteKit(ctx, in.api, answer, path, in.installation.file("ca.pem"), recipient); err != nil {
 		return err
 	}
+	in.Changed()
 	in.Progress("wrote the recovery kit %s, with the passphrase of the keys; keep a copy away from this machine "+
 		"and the hosts", path)
 	return nil

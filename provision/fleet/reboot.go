@@ -28,8 +28,8 @@ type RebootOptions struct {
 
 // RebootPlan describes what Reboot will do.
 type RebootPlan struct {
-	Hosts     []string            // in reboot order, without duplicates
-	Primaries map[string][]string // for every host, the clusters whose primary runs on it
+	Hosts     []string            `json:"hosts"`     // in reboot order, without duplicates
+	Primaries map[string][]string `json:"primaries"` // for every host, the clusters whose primary runs on it
 }
 
 // Reboot reboots hosts one at a time, switching over their primaries first. It stops if taking a host down would cost
@@ -68,10 +68,10 @@ func Reboot(ctx context.Context, opts RebootOptions) error {
 	if err := f.checkWindows(ctx, plan.Hosts, opts.Now); err != nil {
 		return err
 	}
-	if err := opts.ShowPlan(plan); err != nil || opts.DryRun {
+	if err := opts.ShowPlan(plan); err != nil {
 		return err
 	}
-	if err := f.confirm("Reboot " + strings.Join(opts.Hosts, ", ") + ", one at a time?"); err != nil {
+	if err := f.approve("reboot " + strings.Join(plan.Hosts, ", ") + ", one at a time"); err != nil || opts.DryRun {
 		return err
 	}
 

@@ -60,14 +60,16 @@ func Uninstall(ctx context.Context, opts UninstallOptions) error {
 	if err := u.check(ctx); err != nil {
 		return err
 	}
-	if err := opts.ShowPlan(u.plan(named)); err != nil || opts.DryRun {
+	if err := opts.ShowPlan(u.plan(named)); err != nil {
 		return err
 	}
-	defer u.removeUploads(ctx, named)
+	if !opts.DryRun {
+		defer u.removeUploads(ctx, named)
+	}
 	if len(u.chosen) == 0 {
 		return nil
 	}
-	if err := f.confirm("Uninstall pgctl from " + strings.Join(opts.Hosts, ", ") + "?"); err != nil {
+	if err := f.approve("uninstall pgctl from " + strings.Join(opts.Hosts, ", ")); err != nil || opts.DryRun {
 		return err
 	}
 

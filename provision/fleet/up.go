@@ -99,13 +99,17 @@ func Up(ctx context.Context, opts UpOptions) (UpResult, error) {
 	defer in.close()
 
 	steps, err := in.plan(ctx, isNew)
-	if err != nil || opts.DryRun {
+	if err != nil {
 		return UpResult{}, err
 	}
 	if steps > 0 || isNew {
-		if err := in.confirm("Apply these changes?"); err != nil {
+		if err := in.approve("apply this plan"); err != nil {
 			return UpResult{}, err
 		}
+	}
+	if opts.DryRun {
+		in.planZone(ctx, isNew)
+		return UpResult{}, nil
 	}
 
 	current, err := in.saveLocalState(isNew)
@@ -323,20 +327,34 @@ func (in *installer) apply(ctx context.Context) error {
 	return in.prepareProduction(ctx)
 }
 
+// planZone reports what setZone would do to a running installation.
+func (in *installer) planZone(ctx context.Context, isNew bool) {
+	zone := in.opts.Inventory.List.DNS.Zone
+	if isNew || zone == "" {
+		return
+	}
+	if _, err := in.connectAPI(ctx); err == nil && !in.hasZone(ctx, zone) {
+		in.Progress("installation: set %s to %s", names.SettingZone, zone)
+		in.Changed()
+	}
+}
+
 // setZone stores the inventory's DNS zone, if it names one that the installation does not have yet.
 func (in *installer) setZone(ctx context.Context) error {
 	zone := in.opts.Inventory.List.DNS.Zone
-	if zone == "" {
+	if zone == "" || in.hasZone(ctx, zone) {
 		return nil
 	}
 
-	value := strconv.Quote(zone)
-	if current, err := in.api.Setting(ctx, names.SettingZone); err == nil && string(current.Value) == value {
-		return nil
-	}
 	in.Progress("setting %s to %s", names.SettingZone, zone)
-	_, err := in.api.PutSetting(ctx, names.SettingZone, []byte(value), nil)
+	in.Changed()
+	_, err := in.api.PutSetting(ctx, names.SettingZone, []byte(strconv.Quote(zone)), nil)
 	return err
+}
+
+func (in *installer) hasZone(ctx context.Context, zone string) bool {
+	current, err := in.api.Setting(ctx, names.SettingZone)
+	return err == nil && string(current.Value) == strconv.Quote(zone)
 }
 
 // applyAllSteps changes new hosts concurrently, and hosts with a running daemon one at a time to preserve the Raft
@@ -379,13 +397,19 @@ func (in *installer) revokeReplaced(ctx context.Context) error {
 			certificate = step.File.Text
 		}
 	}
-	_, err := in.api.ReplaceHost(ctx, in.opts.Replaced, pki.FingerprintPEM(certificate))
+	out, err := in.api.ReplaceHost(ctx, in.opts.Replaced, pki.FingerprintPEM(certificate))
+	if out.Changed {
+		in.Changed()
+	}
 	return err
 }
 
 // enableRenewal calls EnableCertificateRenewal, and only warns if the CA may not sign intermediates.
 func (in *installer) enableRenewal(ctx context.Context) error {
-	err := EnableCertificateRenewal(ctx, in.api, in.installation.ca)
+	changed, err := EnableCertificateRenewal(ctx, in.api, in.installation.ca)
+	if changed {
+		in.Changed()
+	}
 	if model.CodeOf(err) == model.CodeRefused {
 		in.Progress("%s", model.Message(err))
 		return nil
@@ -395,15 +419,17 @@ func (in *installer) enableRenewal(ctx context.Context) error {
 
 // EnableCertificateRenewal gives the Raft servers an intermediate CA with which they renew host certificates, unless
 // they already have one signed by root. It returns CodeRefused if root may not sign intermediates.
-func EnableCertificateRenewal(ctx context.Context, daemon *client.Client, root *pki.CA) error {
+func EnableCertificateRenewal(ctx context.Context, daemon *client.Client, root *pki.CA) (changed bool, err error) {
 	current, err := daemon.CA(ctx)
 	if err == nil && root.HasSigned([]byte(current.Certificate)) {
-		return nil
+		return false, nil
 	}
 	if err != nil && model.CodeOf(err) != model.CodeNotFound {
-		return err
+		return false, err
 	}
-	return ReplaceIntermediate(ctx, daemon, root)
+
+	err = ReplaceIntermediate(ctx, daemon, root)
+	return err == nil, err
 }
 
 // ReplaceIntermediate gives the Raft servers a new intermediate CA. It fails like EnableCertificateRenewal.

@@ -43,7 +43,8 @@ type HostUpgrade struct {
 // affected clusters.
 //
 // It returns CodeRefused for a downgrade, a slot that the new release would lock out, a plan that is not confirmed, or
-// a host that is not safe to stop. The hosts before a failure stay upgraded, and the next call continues.
+// a host that is not safe to stop. The hosts before a failure stay upgraded, and the next call continues. If
+// only restarts that wait for a maintenance window remain, the error has the reason model.ErrPending.
 func Upgrade(ctx context.Context, opts UpgradeOptions) error {
 	f, err := openFleet(opts.Options, opts.Inventory.List)
 	if err != nil {
@@ -87,10 +88,10 @@ func Upgrade(ctx context.Context, opts UpgradeOptions) error {
 	if err := f.checkUpgrade(ctx, opts, plan); err != nil {
 		return err
 	}
-	if err := opts.ShowPlan(plan); err != nil || len(plan) == 0 || opts.DryRun {
+	if err := opts.ShowPlan(plan); err != nil || len(plan) == 0 {
 		return err
 	}
-	if err := f.confirm("Apply these changes?"); err != nil {
+	if err := f.approve("apply this plan"); err != nil || opts.DryRun {
 		return err
 	}
 

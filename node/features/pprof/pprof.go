@@ -32,8 +32,8 @@ const (
 	answerTimeout = 10 * time.Second
 )
 
-// kinds lacks block and mutex, which stay empty unless the runtime samples them all the time.
-var kinds = []string{"cpu", "heap", "allocs", "goroutine"}
+// Kinds lists the profiles. It lacks block and mutex, which stay empty unless the runtime samples them all the time.
+var Kinds = []string{"cpu", "heap", "allocs", "goroutine"}
 
 // New returns the feature that serves the profiles of daemons.
 func New(env feature.Env) feature.Feature {
@@ -45,7 +45,7 @@ func New(env feature.Env) feature.Feature {
 			Description: "A daemon records one profile at a time.",
 			Response:    server.Media{"application/octet-stream": "The input of go tool pprof"},
 			Params: []string{
-				"kind=" + strings.Join(kinds, "|") + ": what to record",
+				"kind=" + strings.Join(Kinds, "|") + ": what to record",
 				fmt.Sprintf("seconds=%d: the duration of a cpu profile, at most %d", defaultSeconds, maxSeconds),
 			},
 		},
@@ -78,8 +78,8 @@ func parseRequest(r *http.Request) (req request, err error) {
 
 func (r request) check() error {
 	switch {
-	case !slices.Contains(kinds, r.Kind):
-		return model.Invalid("kind", "must be one of %s", strings.Join(kinds, ", "))
+	case !slices.Contains(Kinds, r.Kind):
+		return model.Invalid("kind", "must be one of %s", strings.Join(Kinds, ", "))
 	case r.Kind != "cpu" && r.Seconds != 0:
 		return model.Invalid("seconds", "applies only to a cpu profile")
 	case r.Kind == "cpu" && (r.Seconds < 1 || r.Seconds > maxSeconds):

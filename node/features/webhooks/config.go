@@ -80,7 +80,7 @@ func (c config) check() error {
 		return model.Invalid("url", "a new webhook needs a URL").WithHint("use --url-file")
 	case err != nil || len(c.url) > maxURL || (u.Scheme != "https" && u.Scheme != "http") || u.Hostname() == "":
 		return model.Invalid("url", "must be an https or http URL of at most %d characters", maxURL)
-	case !slices.Contains([]api.WebhookFormat{api.WebhookSlack, api.WebhookAlertmanager, api.WebhookJSON}, c.format):
+	case !slices.Contains(api.WebhookFormats, c.format):
 		return model.Invalid("format", "must be slack, alertmanager or json").WithHint("use slack for Mattermost")
 	case len(c.events) == 0 || len(c.events) > maxChoices:
 		return model.Invalid("events", "must have 1 to %d entries", maxChoices)

@@ -326,19 +326,24 @@ func TestInstallContextKeepsUserConfig(t *testing.T) {
 
 func TestCopyLines(t *testing.T) {
 	t.Parallel()
-	path := filepath.Join(t.TempDir(), "log")
+	h := Host{Name: "dev-1", Dir: t.TempDir()}
+	path := h.logFile()
 	out := &bytes.Buffer{}
-	if n, err := copyLines(out, path, 0, ""); n != 0 || err != nil {
+	emit := func(line LogLine) error {
+		_, err := out.WriteString(line.Host + "  " + line.Text + "\n")
+		return err
+	}
+	if n, err := h.copyLines(0, emit); n != 0 || err != nil {
 		t.Error(n, err)
 	}
 	if err := os.WriteFile(path, []byte("one\ntwo\nhal"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	n, err := copyLines(out, path, 0, "dev-1  ")
+	n, err := h.copyLines(0, emit)
 	if err != nil || out.String() != "dev-1  one\ndev-1  two\n" || n != 8 {
 		t.Errorf("%q %d %v", out, n, err)
 	}
-	if n, err := copyLines(out, path, n, ""); n != 0 || err != nil {
+	if n, err := h.copyLines(n, emit); n != 0 || err != nil {
 		t.Error(n, err)
 	}
 	if text := tail(path, 2); text != "two\nhal" {

@@ -11,18 +11,19 @@ import (
 	"github.com/pgctl/pgctl/internal/clock"
 )
 
-// CopyLogs writes the hosts' daemon logs to w, prefixing each line with the host name if there are several hosts. If
-// follow is set, it keeps copying new lines until ctx is done. It returns the first error from reading a log or writing
-// to w; a missing log and the end of ctx are not errors.
-func CopyLogs(ctx context.Context, w io.Writer, hosts []Host, follow bool) error {
+// LogLine is a line of a daemon's log.
+type LogLine struct {
+	Host string `json:"host"`
+	Text string `json:"text"` // without the newline
+}
+
+// CopyLogs passes the lines of the hosts' daemon logs to emit. If follow is set, it keeps passing new lines until ctx
+// is done. It returns the first error from reading a log or from emit; a missing log and the end of ctx are not errors.
+func CopyLogs(ctx context.Context, hosts []Host, follow bool, emit func(LogLine) error) error {
 	offsets := make([]int64, len(hosts))
 	for {
 		for i, h := range hosts {
-			prefix := ""
-			if len(hosts) > 1 {
-				prefix = h.Name + "  "
-			}
-			n, err := copyLines(w, h.logFile(), offsets[i], prefix)
+			n, err := h.copyLines(offsets[i], emit)
 			if err != nil {
 				return err
 			}
@@ -35,9 +36,9 @@ func CopyLogs(ctx context.Context, w io.Writer, hosts []Host, follow bool) error
 	}
 }
 
-// copyLines copies the complete lines after offset from a file to w and returns the number of bytes consumed.
-func copyLines(w io.Writer, path string, offset int64, prefix string) (int64, error) {
-	file, err := os.Open(path)
+// copyLines emits the complete lines of the log after offset, and returns the number of bytes consumed.
+func (h Host) copyLines(offset int64, emit func(LogLine) error) (int64, error) {
+	file, err := os.Open(h.logFile())
 	if os.IsNotExist(err) {
 		return 0, nil // never started
 	}
@@ -53,7 +54,7 @@ func copyLines(w io.Writer, path string, offset int64, prefix string) (int64, er
 
 	end := strings.LastIndexByte(string(text), '\n') + 1
 	for line := range strings.Lines(string(text[:end])) {
-		if _, err := io.WriteString(w, prefix+line); err != nil {
+		if err := emit(LogLine{Host: h.Name, Text: strings.TrimSuffix(line, "\n")}); err != nil {
 			return 0, err
 		}
 	}

@@ -166,14 +166,21 @@ func notFoundError(dir string) error {
 	return model.Errorf(model.CodeNotFound, "no playground in %s", dir).WithHint("create one with `pgctl dev up`")
 }
 
+func checkCount(hosts int) error {
+	if hosts < 1 || hosts > maxHosts {
+		return model.Invalid("hosts", "invalid number of hosts: %d", hosts).WithHint("use 1 to %d", maxHosts)
+	}
+	return nil
+}
+
 // create creates the playground's directory and marker file.
 func create(dir string, count int) (*Playground, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return nil, err
 	}
-	if count < 1 || count > maxHosts {
-		return nil, model.Invalid("hosts", "invalid number of hosts: %d", count).WithHint("use 1 to %d", maxHosts)
+	if err := checkCount(count); err != nil {
+		return nil, err
 	}
 
 	if err := os.MkdirAll(dir, 0o755); err != nil {

@@ -45,6 +45,21 @@ func (d Process) signal(s syscall.Signal) error {
 // Daemon returns the host's daemon process and whether it is running.
 func (h Host) Daemon() (Process, bool) { return runningProcess(h.pidFile()) }
 
+// NeedsStart reports whether Start would start a process.
+func (h Host) NeedsStart() bool {
+	_, daemon := h.Daemon()
+	_, guard := h.Guard()
+	return !daemon || !guard
+}
+
+// HasProcesses reports whether the host's daemon, its guard or any PostgreSQL process may be running.
+func (h Host) HasProcesses() bool {
+	_, daemon := h.Daemon()
+	_, guard := h.Guard()
+	dirs, err := workDirs(h.dataDir())
+	return daemon || guard || len(dirs) > 0 || err != nil
+}
+
 // startDaemon starts the host's daemon unless it is running.
 func (h Host) startDaemon(command []string) error {
 	return h.launch(append(slices.Clone(command), h.configFile()), h.pidFile())

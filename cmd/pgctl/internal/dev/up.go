@@ -1,6 +1,7 @@
 package dev
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,11 +24,25 @@ const (
 // ProgressFunc prints one line of progress. The format has no trailing newline.
 type ProgressFunc func(format string, args ...any)
 
+// Plan is like Open, and checks that Prepare would accept the number of hosts. It changes nothing.
+func Plan(dir string, hosts int) (*Playground, error) {
+	p, err := Open(dir)
+	switch {
+	case hosts == 0:
+	case model.CodeOf(err) == model.CodeNotFound:
+		return nil, cmp.Or(checkCount(hosts), err)
+	case err == nil && p.Count != hosts:
+		return nil, model.Errorf(model.CodeConflict, "the playground in %s has %d hosts", p.Dir, p.Count).
+			WithHint("remove it with `pgctl dev down --purge`")
+	}
+	return p, err
+}
+
 // Prepare opens the playground in dir or creates it, redoing an interrupted creation. For an existing
 // playground, hosts must be 0 or its number of hosts. It returns CodeConflict if it is not, CodeInvalid if a new
 // playground cannot have that many hosts or be created in dir, and the errors of Open other than CodeNotFound.
 func Prepare(dir string, hosts int, now time.Time, progress ProgressFunc) (*Playground, error) {
-	p, err := Open(dir)
+	p, err := Plan(dir, hosts)
 	switch {
 	case model.CodeOf(err) == model.CodeNotFound:
 		p, err = create(dir, hosts)
@@ -36,9 +51,6 @@ func Prepare(dir string, hosts int, now time.Time, progress ProgressFunc) (*Play
 		}
 	case err != nil:
 		return nil, err
-	case hosts != 0 && p.Count != hosts:
-		return nil, model.Errorf(model.CodeConflict, "the playground in %s has %d hosts", p.Dir, p.Count).
-			WithHint("remove it with `pgctl dev down --purge`")
 	}
 
 	if _, err := os.Stat(p.ContextFile()); err == nil {
@@ -84,7 +96,7 @@ func (p *Playground) Up(ctx context.Context, command []string, progress Progress
 	if err != nil {
 		return err
 	}
-	if err := fleet.EnableCertificateRenewal(ctx, api, ca); err != nil {
+	if _, err := fleet.EnableCertificateRenewal(ctx, api, ca); err != nil {
 		return err
 	}
 

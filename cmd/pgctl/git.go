@@ -16,63 +16,77 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-func syncCommand() *command {
-	return &command{
-		Name: "sync", Usage: "apply the manifests in a git repository continuously",
-		Subcommands: []*command{
-			syncAddCommand(),
-			clientCommand(&command{
-				Name: "list", Usage: "list git sources",
-			}, showAction((*client.Client).GitSources, printGitSources)),
-			clientCommand(&command{
-				Name: "status", ArgsUsage: "NAME", Usage: "show the commit and the result for each file",
-				Description: withExamples("Exits with status 1 if the source has errors, and 10 if there is drift.",
-					"pgctl sync status infra"),
-			}, func(ctx context.Context, s *session, args []string) error {
-				out, err := s.api.GitSource(ctx, args[0], client.ReadOptions{})
-				if err != nil {
-					return err
-				}
-				return s.printGitSource(out)
-			}),
-			syncRunCommand(),
-			clientCommand(&command{
-				Name: "remove", ArgsUsage: "NAME", Usage: "stop following a repository; its clusters keep running",
-			}, changeAction("TODO %s", (*client.Client).RemoveGitSource)),
-		},
-	}
+func gitGroup() *command {
+	return group("git", "sync the manifests in a git repository continuously",
+		gitAddCommand(), gitListCommand(), gitShowCommand(), gitRunCommand(), gitRemoveCommand())
 }
 
-func syncRunFlags() []cli.Flag {
-	return []cli.Flag{
-		&cli.BoolFlag{Name: "take-over", Usage: "take over the declared clusters that now have another source"},
-		dryRunFlag(),
-		&cli.BoolFlag{Name: "no-wait", Usage: "do not wait for the result"},
-		&cli.BoolFlag{Name: "wait", Usage: "also wait until the manifests are in effect in PostgreSQL"},
-		durationFlag("timeout", defaultWaitTimeout, "maximum `DURATION` to wait"),
-	}
-}
-
-func syncAddCommand() *command {
+func gitListCommand() *command {
 	return clientCommand(&command{
-		Name: "add", ArgsUsage: "NAME URL", Usage: "follow a branch and apply its manifests",
+		Name: "list", Usage: "list git sources",
+		Description: withExamples(
+			"Shows the state and the last commit of each.",
+			"pgctl manifest git list"),
+		Prints: []any{[]model.GitSync{}},
+	}, showAction((*client.Client).GitSources, printGitSources))
+}
+
+func gitShowCommand() *command {
+	return clientCommand(&command{
+		Name: "show", ArgsUsage: "SOURCE", Usage: "show the commit and the result for each file",
+		Description: withExamples(
+			"Exits with status 1 if the source has errors, and 10 if there is drift.",
+			"pgctl manifest git show infra"),
+		Prints: []any{api.GitSource{}},
+	}, func(ctx context.Context, s *session, args []string) error {
+		out, err := s.api.GitSource(ctx, args[0], client.ReadOptions{})
+		if err != nil {
+			return err
+		}
+		return s.printGitSource(out)
+	})
+}
+
+func gitRemoveCommand() *command {
+	return clientCommand(&command{
+		Name: "remove", ArgsUsage: "SOURCE", Usage: "stop following a repository",
+		Description: withExamples(
+			"Its clusters keep running, and are then managed manually.",
+			"pgctl manifest git remove infra"),
+		Effect: modifies,
+		Prints: []any{api.ChangeResult{}},
+	}, changeAction("stop following git source %s", (*client.Client).RemoveGitSource))
+}
+
+func gitRunFlags() []cli.Flag {
+	return []cli.Flag{
+		&cli.BoolFlag{Name: "correct-drift", Usage: "revert changes made outside git"},
+		takeOverFlag("take over the declared clusters that now have another source"),
+	}
+}
+
+func gitAddCommand() *command {
+	return clientCommand(&command{
+		Name: "add", ArgsUsage: "NEW-SOURCE URL", Usage: "follow a branch and apply its manifests",
 		Description: withExamples(
 			"URL is https://HOST/PATH, ssh://USER@HOST/PATH, USER@HOST:PATH or a directory on the servers.\n"+
 				"Commits are applied without confirmation. The secret has the keys git-username, git-password\n"+
 				"and git-ca for HTTPS, or git-ssh-key and git-known-hosts for SSH.",
-			"pgctl sync add infra https://git.example.org/ops/databases.git --dry-run",
-			"pgctl sync add shop git@git.example.org:acme/shop.git --path db --team acme --secret deploy-key"),
+			"pgctl manifest git add infra https://git.example.org/ops/databases.git --dry-run",
+			"pgctl manifest git add shop git@git.example.org:acme/shop.git --path db --team acme --secret deploy-key"),
+		Effect:  modifies,
+		Timeout: defaultWaitTimeout,
+		Prints:  []any{api.GitSource{}},
 		Flags: slices.Concat([]cli.Flag{
 			&cli.StringFlag{Name: "branch", Usage: "follow `BRANCH` (default: the repository's default branch)"},
-			&cli.StringFlag{Name: "path", Usage: "read only the files below `DIR`"},
+			&cli.StringFlag{Name: "path", Usage: "read only the files below `PATH`"},
 			&cli.StringFlag{Name: "interval", Value: "1m", Usage: "check for commits and drift every `DURATION`"},
-			&cli.StringFlag{Name: "secret", Usage: "`NAME` of the secret with the credentials"},
-			&cli.StringFlag{Name: "team", Usage: "restrict the source to the clusters of `TEAM`"},
-			&cli.StringFlag{Name: "role", Value: "operator", Usage: "`ROLE` of the source; admin adds teams and settings"},
+			&cli.StringFlag{Name: "secret", Usage: "the `SECRET` with the credentials"},
+			teamFlag("restrict the source to the clusters of `TEAM`"),
+			roleFlag(model.Operator, "the source, at least operator; admin adds teams and settings"),
 			&cli.BoolFlag{Name: "prune", Usage: "delete clusters whose manifests are removed; their data is kept for 7d"},
-			&cli.BoolFlag{Name: "correct-drift", Usage: "revert changes that are made outside git"},
 			&cli.BoolFlag{Name: "replace", Usage: "replace all options of an existing source"},
-		}, syncRunFlags()),
+		}, gitRunFlags()),
 	}, func(ctx context.Context, s *session, args []string) error {
 		request := api.GitSourceRequest{Replace: s.Bool("replace"), Config: model.GitConfig{
 			Name:         args[0],
@@ -89,49 +103,58 @@ func syncAddCommand() *command {
 		request.TakeOver = s.Bool("take-over")
 		request.DryRun = s.Bool("dry-run")
 
-		out, err := s.api.AddGitSource(ctx, request)
-		if err != nil {
-			return err
-		}
-		return s.awaitGitSource(ctx, out)
+		return s.runGitSource(ctx, args[0], func() (api.GitSource, error) { return s.api.AddGitSource(ctx, request) })
 	})
 }
 
-func syncRunCommand() *command {
+func gitRunCommand() *command {
 	return clientCommand(&command{
-		Name: "run", ArgsUsage: "NAME", Usage: "synchronize now and show the result",
-		Description: withExamples("The options apply to this run only. The exit status is that of pgctl sync status.",
-			"pgctl sync run infra",
-			"pgctl sync run infra --correct-drift --dry-run"),
+		Name: "run", ArgsUsage: "SOURCE", Usage: "synchronize now and show the result",
+		Description: withExamples(
+			"The options apply to this run only. Exits with status 1 if the source has errors, and 10 if there is drift.",
+			"pgctl manifest git run infra",
+			"pgctl manifest git run infra --correct-drift --dry-run"),
+		Effect:  modifies,
+		Timeout: defaultWaitTimeout,
+		Prints:  []any{api.GitSource{}},
 		Flags: slices.Concat([]cli.Flag{
-			&cli.BoolFlag{Name: "correct-drift", Usage: "revert changes that were made outside git"},
-			&cli.IntFlag{Name: "confirm-prune", Usage: "allow a mass deletion of exactly `N` clusters"},
-		}, syncRunFlags()),
+			&cli.IntFlag{Name: "confirm-prune", Usage: "allow a mass deletion of exactly `NUMBER` clusters"},
+		}, gitRunFlags()),
 	}, func(ctx context.Context, s *session, args []string) error {
-		out, err := s.api.RunGitSource(ctx, args[0], api.GitRunRequest{DryRun: s.Bool("dry-run"), GitRun: model.GitRun{
+		request := api.GitRunRequest{DryRun: s.Bool("dry-run"), GitRun: model.GitRun{
 			TakeOver: s.Bool("take-over"), CorrectDrift: s.Bool("correct-drift"), ConfirmPrune: s.Int("confirm-prune"),
-		}})
-		if err != nil {
-			return err
-		}
-		return s.awaitGitSource(ctx, out)
+		}}
+		return s.runGitSource(ctx, args[0], func() (api.GitSource, error) {
+			return s.api.RunGitSource(ctx, args[0], request)
+		})
 	})
 }
 
-// awaitGitSource prints the result of the run that source has requested.
-func (s *session) awaitGitSource(ctx context.Context, source api.GitSource) (err error) {
-	switch name := source.Config.Name; {
+// runGitSource requests a run of the named source, prints its result, and waits until its manifests are in effect.
+func (s *session) runGitSource(ctx context.Context, name string, request func() (api.GitSource, error)) error {
+	before, err := s.api.GitSource(ctx, name, client.ReadOptions{Consistent: true})
+	if err != nil && model.CodeOf(err) != model.CodeNotFound {
+		return err
+	}
+	source, err := request()
+	if err != nil {
+		return err
+	}
+	s.noteChange(source.Changed || source.DiffersFrom(before.GitSync))
+
+	switch {
 	case s.Bool("dry-run"):
-	case s.Bool("no-wait"):
-		return s.print(source, func(w io.Writer) { fmt.Fprintf(w, "requested; see pgctl sync status %s\n", name) })
+	case !s.waits():
+		return s.print(source, func(w io.Writer) { fmt.Fprintf(w, "requested; see pgctl manifest git show %s\n", name) })
 	default:
 		source, err = s.waiter().GitSource(ctx, name, source.Revision)
 		if err != nil {
 			return err
 		}
+		s.noteChange(source.DiffersFrom(before.GitSync))
 	}
 
-	if err := s.printGitSource(source); err != nil || s.Bool("dry-run") || !s.Bool("wait") {
+	if err := s.printGitSource(source); err != nil || !s.waits() {
 		return err
 	}
 
@@ -141,7 +164,7 @@ func (s *session) awaitGitSource(ctx context.Context, source api.GitSource) (err
 	}
 	changes := map[string]wait.Change{}
 	for _, c := range all.Clusters {
-		if c.Source == model.GitSource(source.Config.Name) && !c.Deleted {
+		if c.Source == model.GitSource(name) && !c.Deleted {
 			changes[c.Name] = wait.Change{Index: all.Index}
 		}
 	}
