@@ -142,7 +142,7 @@ func (s *screen) load() {
 	s.wg.Go(func() {
 		moved := false
 		if findPrimary {
-			if current, err := Resolve(ctx, s.client, target.PrimaryOf, ""); err == nil {
+			if current, err := Resolve(ctx, s.client, client.ClusterPrefix+target.PrimaryOf, ""); err == nil {
 				moved = current.Instance != target.Instance
 				target = current
 			}

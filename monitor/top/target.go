@@ -2,7 +2,6 @@ package top
 
 import (
 	"context"
-	"slices"
 	"strings"
 	"time"
 
@@ -21,28 +20,21 @@ type Target struct {
 // Resolve finds the instance with the given name, or the primary of the cluster with that name. at is empty, a
 // duration before now, an RFC 3339 time or a local time. If it is set, the primary is the one of that time. It fails
 // with model.CodeInvalid if at is malformed, with model.CodeNotFound if the name or the primary is unknown, and
-// otherwise like the client.
+// otherwise like [client.Client.Resolve].
 func Resolve(ctx context.Context, c *client.Client, name, at string) (Target, error) {
 	when, at, err := parseAt(at, time.Now())
 	if err != nil {
 		return Target{}, err
 	}
 
-	target := Target{At: at}
-	cluster, err := c.Cluster(ctx, name, client.ReadOptions{})
-	if dash := strings.LastIndexByte(name, '-'); model.CodeOf(err) == model.CodeNotFound && dash > 0 {
-		if parent, parentErr := c.Cluster(ctx, name[:dash], client.ReadOptions{}); parentErr == nil {
-			cluster = parent
-			target.Instance = name
-			err = nil
-		}
-	}
+	cluster, err := c.Resolve(ctx, name)
 	if err != nil {
 		return Target{}, err
 	}
 
+	target := Target{Instance: cluster.Instance, At: at}
 	if target.Instance == "" {
-		target.PrimaryOf = name
+		target.PrimaryOf = cluster.Cluster.Name
 	}
 	primary := primaryAt(cluster.Leadership, when)
 	for _, i := range cluster.Instances {
@@ -52,12 +44,9 @@ func Resolve(ctx context.Context, c *client.Client, name, at string) (Target, er
 		}
 	}
 
-	if !slices.Contains(target.Instances, target.Instance) {
-		e := model.Errorf(model.CodeNotFound, "there is no cluster or instance %q", name)
-		if target.Instance == "" {
-			e = model.Errorf(model.CodeNotFound, "cannot tell which instance of %s is or was the primary", name)
-		}
-		return Target{}, e.WithHint("name one of its instances: %s", strings.Join(target.Instances, ", "))
+	if target.Instance == "" {
+		return Target{}, model.Errorf(model.CodeNotFound, "cannot tell which instance of %s is or was the primary", name).
+			WithHint("name one of its instances: %s", strings.Join(target.Instances, ", "))
 	}
 	return target, nil
 }

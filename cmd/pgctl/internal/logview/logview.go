@@ -4,7 +4,6 @@ package logview
 import (
 	"context"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -25,17 +24,15 @@ type Viewer struct {
 	Warn     func(format string, args ...any) // reports missing entries, once until the problem changes
 }
 
-var instanceName = regexp.MustCompile(`^(.+)-\d+$`)
-
 // Run shows the entries that q selects from the cluster or instance called name. If the end is reached and entries of
 // an instance are missing, it returns a CodeUnavailable error.
 func (v Viewer) Run(ctx context.Context, name string, q client.LogQuery) error {
-	page, err := v.Client.Logs(ctx, name, q)
-	if m := instanceName.FindStringSubmatch(name); m != nil && model.CodeOf(err) == model.CodeNotFound {
-		q.Instance = name
-		name = m[1]
-		page, err = v.Client.Logs(ctx, name, q)
+	subject, err := v.Client.Resolve(ctx, name)
+	if err != nil {
+		return err
 	}
+	q.Instance = subject.Instance
+	page, err := v.Client.Logs(ctx, subject.Cluster.Name, q)
 	if err != nil {
 		return err
 	}
@@ -71,7 +68,7 @@ func (v Viewer) Run(ctx context.Context, name string, q client.LogQuery) error {
 			return nil
 		}
 
-		page, err = v.Client.Logs(ctx, name, q)
+		page, err = v.Client.Logs(ctx, subject.Cluster.Name, q)
 	}
 }
 
