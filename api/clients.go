@@ -11,7 +11,7 @@ import (
 // Clients is the response to GET /v1/clusters/{name}/clients. It comes from samples, which miss short sessions.
 type Clients struct {
 	Cluster string   `json:"cluster"`
-	Clients []Client `json:"clients"` // of the last 8 days; the connected ones first, then the most recent
+	Clients []Client `json:"clients" output:"items"` // of the last 8 days; the connected ones first, then the most recent
 	// Truncated is true if the limit of the list is reached, so that clients may be missing.
 	Truncated bool `json:"truncated,omitempty"`
 	// Failover is absent unless the current primary has taken over from one that had clients.

@@ -4,7 +4,7 @@ package api
 type Checkup struct {
 	Meta
 	Ready  bool    `json:"ready"` // every check has passed
-	Checks []Check `json:"checks"`
+	Checks []Check `json:"checks" output:"items"`
 	// Exempt lists the clusters that were left out: stopped ones, copies that expire, and those with the annotation
 	// pgctl/production: "false".
 	Exempt    []string `json:"exempt,omitempty"`

@@ -33,6 +33,9 @@ const (
 	ViaHosts Via = "hosts" // the addresses of all instances, among which the driver chooses
 )
 
+// Vias lists all values of Via, the preferred one first.
+var Vias = []Via{ViaVIP, ViaDNS, ViaHosts}
+
 // Target selects the user, database and kind of instance for a connection string.
 type Target struct {
 	User     string

@@ -3,7 +3,7 @@ package api
 // Leftovers is the response to GET /v1/clusters/{name}/leftovers and GET /v1/leftovers.
 type Leftovers struct {
 	Meta
-	Leftovers   []Leftover `json:"leftovers"`
+	Leftovers   []Leftover `json:"leftovers" output:"items"`
 	SilentHosts []string   `json:"silentHosts,omitempty"` // they did not answer, and may have more
 }
 

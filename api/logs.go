@@ -11,6 +11,9 @@ type Logs struct {
 	Problems []LogProblem `json:"problems,omitempty"` // instances whose entries are missing from this response
 }
 
+// LogSeverities lists the severities of a LogEntry in ascending order, which is that of client_min_messages.
+var LogSeverities = []string{"DEBUG", "LOG", "INFO", "NOTICE", "WARNING", "ERROR", "FATAL", "PANIC"}
+
 // LogEntry is a message in PostgreSQL's log. Its text comes from database clients and may contain anything.
 type LogEntry struct {
 	Time      time.Time `json:"time,omitzero"` // by the host's clock; zero if log_line_prefix has no time stamp

@@ -25,7 +25,7 @@ var Levels = []Level{LevelDown, LevelCreating, LevelDegraded, LevelHealthy, Leve
 // Statuses is the response to GET /v1/status.
 type Statuses struct {
 	Meta
-	Clusters []ClusterStatus `json:"clusters"` // worst first, then by name
+	Clusters []ClusterStatus `json:"clusters" output:"items"` // worst first, then by name
 
 	Installation *InstallationStatus `json:"installation,omitempty"` // absent for a caller that is restricted to a team
 }

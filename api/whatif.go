@@ -3,7 +3,7 @@ package api
 // WhatIf is the response to GET /v1/whatif.
 type WhatIf struct {
 	Meta
-	Losses []Loss `json:"losses"` // hosts by name, then data centers by name
+	Losses []Loss `json:"losses" output:"items"` // hosts by name, then data centers by name
 }
 
 // Loss predicts what would happen if a host or a data center failed now, in addition to what has failed already.

@@ -61,6 +61,17 @@ func (c *Client) ApplyAs(
 	return call[api.ApplyResult](ctx, c, r)
 }
 
+// ApplyToRevision is like ApplyAs for the manifest of one existing cluster. It fails with model.CodeConflict if that no
+// longer has the given revision.
+func (c *Client) ApplyToRevision(
+	ctx context.Context, claim api.Claim, file string, manifest []byte, revision uint64,
+) (api.ApplyResult, error) {
+	query := claim.Query()
+	query.Set("revision", strconv.FormatUint(revision, 10))
+	query.Set("file", file)
+	return call[api.ApplyResult](ctx, c, request{method: http.MethodPost, path: "/apply", query: query, body: manifest})
+}
+
 // Delete stops a cluster on behalf of a source, and retains its data for keep.
 func (c *Client) Delete(
 	ctx context.Context, claim api.Claim, name string, keep time.Duration,

@@ -35,12 +35,12 @@ func (s Subject) InstanceOrPrimary() (string, error) {
 	return "", model.Errorf(model.CodeUnavailable, "cluster %s has no primary", s.Cluster.Name)
 }
 
-// Resolve finds the cluster or instance with a name, which may begin with ClusterPrefix or InstancePrefix. It fails with
-// model.CodeNotFound if the caller sees neither, and with model.CodeInvalid if it sees both. It needs no Raft quorum,
-// and no response from the instance's host.
+// Resolve finds the cluster or instance with a name, which may begin with ClusterPrefix or InstancePrefix. It fails
+// with model.CodeNotFound if the caller sees neither, and with model.CodeInvalid if it sees both. It needs no Raft
+// quorum, and no response from the instance's host.
 func (c *Client) Resolve(ctx context.Context, name string) (Subject, error) {
-	if strings.HasPrefix(name, InstancePrefix) {
-		return c.ResolveInstance(ctx, name)
+	if instance, ok := strings.CutPrefix(name, InstancePrefix); ok {
+		return c.ResolveInstance(ctx, instance)
 	}
 
 	name, onlyCluster := strings.CutPrefix(name, ClusterPrefix)
@@ -64,37 +64,39 @@ func (c *Client) Resolve(ctx context.Context, name string) (Subject, error) {
 	return instance, err
 }
 
-// ResolveInstance is like [Client.Resolve] for a name that can only mean an instance. It fails with model.CodeInvalid
-// if no instance can have that name.
+// ResolveInstance is like [Client.Resolve] for a name that can only mean an instance. It also fails like
+// [Client.ClusterOf].
 func (c *Client) ResolveInstance(ctx context.Context, name string) (Subject, error) {
-	name = strings.TrimPrefix(name, InstancePrefix)
-	if !isInstanceName(name) {
-		return Subject{}, model.Errorf(model.CodeInvalid, "%q is not the name of an instance", name).
+	cluster, err := c.ClusterOf(ctx, name)
+	if err != nil {
+		return Subject{}, err
+	}
+	if !slices.ContainsFunc(cluster.Instances, func(i api.InstanceDetail) bool { return i.Name == name }) {
+		return Subject{}, model.Errorf(model.CodeNotFound, "cluster %s has no instance %q", cluster.Cluster.Name, name).
+			WithHint("pgctl show %s lists the instances", cluster.Cluster.Name)
+	}
+	return Subject{ClusterDetail: cluster, Instance: name}, nil
+}
+
+// ClusterOf returns the cluster or follower that an instance belongs or has belonged to. It fails with
+// model.CodeInvalid if no instance can have that name, and with model.CodeNotFound if there is no such cluster.
+func (c *Client) ClusterOf(ctx context.Context, instance string) (api.ClusterDetail, error) {
+	if !isInstanceName(instance) {
+		return api.ClusterDetail{}, model.Errorf(model.CodeInvalid, "%q is not the name of an instance", instance).
 			WithHint("pgctl show CLUSTER lists the instances")
 	}
 
-	base, _ := model.SplitInstanceName(name)
-	var known []string
-	for _, cluster := range []string{base, model.FollowerOf(base)} {
-		detail, err := c.Cluster(ctx, cluster, ReadOptions{})
-		if err != nil && model.CodeOf(err) != model.CodeNotFound {
-			return Subject{}, err
-		}
-
-		for _, i := range detail.Instances {
-			known = append(known, i.Name)
-		}
-		if slices.Contains(known, name) {
-			return Subject{ClusterDetail: detail, Instance: name}, nil
-		}
+	base, ordinal := model.SplitInstanceName(instance)
+	cluster, err := c.Cluster(ctx, base, ReadOptions{})
+	if err != nil || cluster.Cluster.HasOrdinal(ordinal) {
+		return cluster, err
 	}
 
-	if len(known) == 0 {
-		return Subject{}, model.Errorf(model.CodeNotFound, "no cluster has an instance %q", name).
-			WithHint("pgctl list shows all clusters")
+	follower, err := c.Cluster(ctx, model.FollowerOf(base), ReadOptions{})
+	if model.CodeOf(err) == model.CodeNotFound {
+		return cluster, nil
 	}
-	return Subject{}, model.Errorf(model.CodeNotFound, "cluster %s has no instance %q", base, name).
-		WithHint("name one of its instances: %s", strings.Join(known, ", "))
+	return follower, err
 }
 
 func isInstanceName(name string) bool {

@@ -12,11 +12,12 @@ import (
 
 func adviseCommand() *command {
 	return clientCommand(&command{
-		Name: "advise", ArgsUsage: "[NAME]", Usage: "find problems with indexes, vacuum, sequences and disk space",
+		Name: "advise", ArgsUsage: "[CLUSTER]", Usage: "find problems with indexes, vacuum, sequences and disk space",
 		Description: withExamples(
 			"Prints each problem with its evidence and the SQL or manifest change that solves it, and what could\n"+
 				"not be checked. It changes nothing. Without a name, it examines all clusters that are not stopped.",
-			"pgctl advise shop", "pgctl advise -o json"),
+			"pgctl cluster advise shop", "pgctl cluster advise -o json"),
+		Prints: []any{api.ClusterAdvice{}, []api.ClusterAdvice{}},
 	}, func(ctx context.Context, s *session, args []string) error {
 		if len(args) == 1 {
 			out, err := s.api.Advice(ctx, args[0])

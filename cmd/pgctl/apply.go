@@ -12,6 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/api/client/wait"
 	"github.com/pgctl/pgctl/model"
 )
@@ -20,9 +21,15 @@ import (
 const maxManifestSize = 1 << 20
 
 func manifestsFlag() cli.Flag {
-	return &cli.StringFlag{
-		Name: "file", Aliases: []string{"f"},
-		Usage: "manifest `FILE`, directory of *.yaml, *.yml and *.json files, or - for standard input",
+	return fileFlag("manifest `FILE`, directory of *.yaml, *.yml and *.json files, or - for standard input")
+}
+
+// applyFlags returns the flags of session.applyManifests.
+func applyFlags() []cli.Flag {
+	return []cli.Flag{
+		takeOverFlag("manage clusters from git or Kubernetes manually from now on"),
+		&cli.BoolFlag{Name: "keep-source", Usage: "change clusters from git or Kubernetes, but leave them there"},
+		nowFlag(),
 	}
 }
 
@@ -30,20 +37,15 @@ func applyCommand() *command {
 	return clientCommand(&command{
 		Name: "apply", ArgsUsage: "-f FILE|DIR|-", Usage: "create or update clusters from a manifest",
 		Description: withExamples(
-			"Prints the planned changes and applies them. Changes that disrupt connected applications\n"+
-				"require confirmation or --yes. Applying the same manifest again changes nothing. Restarts wait\n"+
-				"for the cluster's maintenance window; --wait then exits with status 7.",
-			"pgctl apply -f shop.yaml --wait",
+			"Prints the planned changes, applies them, and waits until they are in effect. Changes that disrupt\n"+
+				"connected applications require confirmation or --yes. Applying the same manifest again changes\n"+
+				"nothing. If a restart awaits the cluster's maintenance window, the exit status is 11.",
+			"pgctl apply -f shop.yaml",
 			"pgctl apply -f clusters/ --dry-run"),
-		Flags: slices.Concat([]cli.Flag{
-			manifestsFlag(),
-			yesFlag(),
-			confirmLossFlag("cluster or secret"),
-			&cli.BoolFlag{Name: "take-over", Usage: "manage clusters from git or Kubernetes manually from now on"},
-			&cli.BoolFlag{Name: "keep-source", Usage: "change clusters from git or Kubernetes, but leave them there"},
-			dryRunFlag(),
-			nowFlag(),
-		}, waitFlags(defaultWaitTimeout)),
+		Effect:  destroys,
+		Timeout: longWaitTimeout,
+		Flags:   append([]cli.Flag{manifestsFlag()}, applyFlags()...),
+		Prints:  []any{[]api.ClusterPlan{}},
 	}, apply)
 }
 
@@ -53,7 +55,8 @@ func diffCommand() *command {
 		Description: withExamples(
 			"Exits with status 10 if the manifest or the running instances differ from the stored spec.",
 			"pgctl diff -f shop.yaml"),
-		Flags: []cli.Flag{manifestsFlag(), confirmLossFlag("cluster or secret")},
+		Flags:  []cli.Flag{manifestsFlag(), confirmFlag()},
+		Prints: []any{[]api.ClusterPlan{}},
 	}, func(ctx context.Context, s *session, _ []string) error {
 		manifests, err := readManifests(s.String("file"), s.App.Reader)
 		if err != nil {
@@ -67,7 +70,7 @@ func diffCommand() *command {
 		if err := s.print(plans, func(w io.Writer) { printPlans(w, plans) }); err != nil {
 			return err
 		}
-		if hasChanges(plans) || secrets.hasChanges() {
+		if changesSpec(plans) || hasDrift(plans) || secrets.hasChanges() {
 			return exitError(exitDifferent)
 		}
 		return nil
@@ -75,9 +78,17 @@ func diffCommand() *command {
 }
 
 type manifest struct {
-	name    string
-	text    []byte
-	skipped bool // it has only Kubernetes objects of other kinds; set by plan
+	name     string
+	text     []byte
+	skipped  bool   // it has only Kubernetes objects of other kinds; set by plan
+	revision uint64 // if not 0, the manifest is an edit of this revision of a cluster
+}
+
+func (s *session) sendManifest(ctx context.Context, claim api.Claim, m manifest) (api.ApplyResult, error) {
+	if m.revision != 0 {
+		return s.api.ApplyToRevision(ctx, claim, m.name, m.text, m.revision)
+	}
+	return s.api.ApplyAs(ctx, claim, m.name, m.text, false)
 }
 
 // readManifests reads a file, the manifests in a directory, or stdin if path is "-".
@@ -151,7 +162,7 @@ func (s *session) plan(
 			continue
 		}
 
-		result, err := s.api.ApplyAs(ctx, claim, m.name, m.text, true)
+		result, err := s.sendManifest(client.DryRun(ctx), claim, m)
 		mayBeSkipped := len(plans)+len(secrets.plans) > 0 || i < len(manifests)-1
 		if model.CodeOf(err) == model.CodeNotFound && mayBeSkipped {
 			s.progressf("warning: %s; skipping it", model.Message(err))
@@ -202,23 +213,30 @@ func apply(ctx context.Context, s *session, _ []string) error {
 	if err != nil {
 		return err
 	}
+	return s.applyManifests(ctx, manifests)
+}
 
+// applyManifests prints the plan, has it confirmed, stores the secrets and clusters, and waits for their effect.
+func (s *session) applyManifests(ctx context.Context, manifests []manifest) error {
 	claim := api.Claim{TakeOver: s.Bool("take-over"), KeepSource: s.Bool("keep-source")}
 	plans, secrets, err := s.plan(ctx, claim, manifests)
 	if err != nil {
 		return err
 	}
+	wouldChange := secrets.hasChanges() || changesSpec(plans)
 	if s.Bool("now") {
 		for i := range plans {
+			wouldChange = wouldChange || plans[i].Wait != nil
 			plans[i].Wait = nil
 		}
 	}
 
-	if s.Bool("dry-run") {
-		return s.print(plans, func(w io.Writer) { printPlans(w, plans) })
+	if err := s.print(plans, func(w io.Writer) { printPlans(w, plans) }); err != nil {
+		return err
 	}
-	if s.format == "table" {
-		printPlans(s.App.Writer, plans)
+	if s.Bool("dry-run") {
+		s.noteChange(wouldChange)
+		return nil
 	}
 	if err := s.confirmDisruption(plans); err != nil {
 		return err
@@ -230,6 +248,7 @@ func apply(ctx context.Context, s *session, _ []string) error {
 		if err != nil {
 			return err
 		}
+		s.noteChange(true)
 	}
 
 	done := []api.ClusterPlan{}
@@ -238,15 +257,16 @@ func apply(ctx context.Context, s *session, _ []string) error {
 		if m.skipped {
 			continue
 		}
-		result, err := s.api.ApplyAs(ctx, claim, m.name, m.text, false)
+		result, err := s.sendManifest(ctx, claim, m)
 		if err != nil {
 			return withFileName(m.name, err)
 		}
+		s.noteChange(changesSpec(result.Clusters))
 		done = append(done, result.Clusters...)
 		index = result.Index
 	}
 
-	if err := s.followUp(ctx, done, index); err != nil || !s.Bool("wait") {
+	if err := s.followUp(ctx, done, index); err != nil {
 		return err
 	}
 	return s.awaitPasswords(ctx, stored.Operations...)
@@ -265,12 +285,13 @@ func (s *session) followUp(ctx context.Context, done []api.ClusterPlan, index ui
 			if err != nil {
 				return err
 			}
+			s.noteChange(out.Changed)
 			change = wait.Change{Index: out.Index}
 			done[n].Wait = nil
 		}
 
 		changes[p.Name] = change
-		if p.Action != api.ActionNone && !s.Bool("wait") {
+		if p.Action != api.ActionNone && !s.waits() {
 			s.progressf("%s: applied; check progress with pgctl status %s", p.Name, p.Name)
 		}
 	}
@@ -281,7 +302,7 @@ func (s *session) followUp(ctx context.Context, done []api.ClusterPlan, index ui
 		}
 	}
 
-	if !s.Bool("wait") {
+	if !s.waits() {
 		return nil
 	}
 	return s.waiter().Applied(ctx, changes)
@@ -304,10 +325,12 @@ func (s *session) confirmDisruption(plans []api.ClusterPlan) error {
 	return nil
 }
 
-func hasChanges(plans []api.ClusterPlan) bool {
-	return slices.ContainsFunc(plans, func(p api.ClusterPlan) bool {
-		return p.Action != api.ActionNone || len(p.Drift) > 0
-	})
+func changesSpec(plans []api.ClusterPlan) bool {
+	return slices.ContainsFunc(plans, func(p api.ClusterPlan) bool { return p.Action != api.ActionNone })
+}
+
+func hasDrift(plans []api.ClusterPlan) bool {
+	return slices.ContainsFunc(plans, func(p api.ClusterPlan) bool { return len(p.Drift) > 0 })
 }
 
 func printPlans(w io.Writer, plans []api.ClusterPlan) {

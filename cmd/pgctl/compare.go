@@ -21,7 +21,7 @@ import (
 	pgconfig "github.com/pgctl/pgctl/postgres/config"
 )
 
-// The exit statuses of pgctl compare are those of diff(1).
+// The exit statuses of pgctl cluster compare are those of diff(1).
 const (
 	exitUnequal = 1
 	exitTrouble = 2
@@ -34,24 +34,24 @@ func (t troubleError) Unwrap() error { return t.error }
 
 func compareCommand() *command {
 	return &command{
-		Name: "compare", ArgsUsage: "A B", Usage: "list the differences between two clusters or servers",
+		Name: "compare", ArgsUsage: "CLUSTER|URL CLUSTER|URL",
+		Usage: "list the differences between two clusters or servers",
 		Description: withExamples(
-			"A and B are names of clusters, or connection strings. Compares the roles and settings, and the\n"+
+			"Each side, A and B, is a cluster or a connection string. Compares the roles and settings, and the\n"+
 				"definitions, privileges, rows, sequences and large objects of all databases. If two connection\n"+
 				"strings name different databases, it compares only those. It changes nothing.\n\n"+
 				"The exit status is 0 if they are the same, 1 if they differ, and 2 if anything could not be read.",
-			"pgctl compare postgres://postgres@old-db shop",
-			"pgctl compare shop shop.follower --schema-only",
-			"pgctl compare shop shop --database app=app_restored -o json"),
+			"pgctl cluster compare postgres://postgres@old-db shop",
+			"pgctl cluster compare shop shop.follower --schema-only",
+			"pgctl cluster compare shop shop --database app=app_restored -o json"),
 		Flags: slices.Concat([]cli.Flag{
-			&cli.StringSliceFlag{
-				Name: "database", Aliases: []string{"d"},
-				Usage: "compare only database `NAME`, without roles and server settings; NAME=OTHER if B calls it OTHER",
-			},
+			repeatable(databaseFlag(
+				"compare only `DATABASE`, without roles and server settings; DATABASE=OTHER if B calls it OTHER")),
 			&cli.BoolFlag{Name: "schema-only", Usage: "skip rows, the values of sequences, and large objects"},
-			&cli.StringFlag{Name: "user", Aliases: []string{"U"}, Usage: "connect to clusters as `ROLE` (default: postgres)"},
+			userFlag("connect to clusters as `ROLE` (default: postgres)"),
 		}, clientFlags()),
-		Run: runCompare,
+		Prints: []any{compare.Report{}},
+		Run:    runCompare,
 	}
 }
 

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/urfave/cli/v2"
 
@@ -14,17 +13,20 @@ import (
 
 func deleteCommand() *command {
 	return clientCommand(&command{
-		Name: "delete", ArgsUsage: "NAME", Usage: "stop a cluster and remove its data after a retention period",
+		Name: "delete", ArgsUsage: "CLUSTER", Usage: "stop a cluster and remove its data after a retention period",
 		Description: withExamples(
-			"Prompts for the cluster name as confirmation; in scripts, use --confirm NAME. During the\n"+
-				"retention period, pgctl undelete restores the cluster. The data is not removed before its\n"+
-				"last WAL is archived, unless the prompt has named WAL that cannot be.",
+			"Prompts for the cluster name as confirmation; in scripts, use --confirm CLUSTER. During the\n"+
+				"retention period, pgctl cluster undelete restores the cluster. The data is not removed before\n"+
+				"its last WAL is archived, unless the prompt has named WAL that cannot be.",
 			"pgctl delete shop",
 			"pgctl delete shop --confirm shop --keep 12h"),
-		Flags: slices.Concat([]cli.Flag{
+		Effect:  destroys,
+		Timeout: defaultWaitTimeout,
+		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "keep", Value: "7d", Usage: "keep the data for `DURATION`, such as 12h or 1d12h"},
-			&cli.BoolFlag{Name: "take-over", Usage: "delete a cluster that is managed from git or Kubernetes"},
-		}, confirmFlags(), waitFlags(defaultWaitTimeout)),
+			takeOverFlag("delete a cluster that is managed from git or Kubernetes"),
+		},
+		Prints: []any{api.ChangeResult{}},
 	}, deleteCluster)
 }
 
@@ -34,33 +36,17 @@ func deleteCluster(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
-	detail, err := s.api.Cluster(ctx, name, client.ReadOptions{})
-	if err != nil {
-		return err
-	}
-
-	if detail.Cluster.Deleted != nil && !s.IsSet("keep") {
-		s.progressf("cluster %s is already deleted; use --keep to change the retention period", name)
-		if !s.Bool("wait") {
-			return nil
-		}
-
-		all, err := s.api.Operations(ctx, name, client.ReadOptions{})
-		if err != nil {
-			return err
-		}
-		id := model.OperationID(0)
-		for _, op := range all.Operations {
-			if op.Kind == model.OpDelete {
-				id = op.ID
-			}
-		}
-		return s.await(ctx, id)
-	}
 
 	claim := api.Claim{TakeOver: s.Bool("take-over")}
-	if err := detail.Cluster.CheckManifestSource(claim.Source, claim.TakeOver); err != nil {
+	detail, err := s.api.Cluster(ctx, name, client.ReadOptions{Consistent: true})
+	switch {
+	case model.CodeOf(err) == model.CodeNotFound: // the daemon tells a repeated deletion from a typo
+	case err != nil:
 		return err
+	case detail.Cluster.Deleted == nil:
+		s.warnOfClients(ctx, name, "cluster", name)
+	case !s.IsSet("keep"):
+		return s.followDeletion(ctx, detail)
 	}
 
 	effect := fmt.Sprintf("stop cluster %s and remove its data after %s", name, model.FormatDuration(keep))
@@ -70,26 +56,52 @@ func deleteCluster(ctx context.Context, s *session, args []string) error {
 		effect += ", including WAL that is not archived by then"
 		remove = s.api.DeleteDiscardingWAL
 	}
-	if detail.Cluster.Deleted == nil {
-		s.warnOfClients(ctx, name, "cluster", name)
-	}
-	if err := s.confirmByName(name, effect); err != nil {
+	return s.carryOut(ctx, change{
+		effect: effect,
+		name:   name,
+		send:   func(ctx context.Context) (api.ChangeResult, error) { return remove(ctx, claim, name, keep) },
+	})
+}
+
+// followDeletion ends a repeated delete, which must not replace the retention period by the default one.
+func (s *session) followDeletion(ctx context.Context, detail api.ClusterDetail) error {
+	name := detail.Cluster.Name
+	all, err := s.api.Operations(ctx, name, client.ReadOptions{})
+	if err != nil {
 		return err
 	}
 
-	out, err := remove(ctx, claim, name, keep)
-	return s.followChange(ctx, out, err)
+	out := api.ChangeResult{
+		Meta:    detail.Meta,
+		Message: "cluster " + name + " is already deleted; use --keep to change the retention period",
+	}
+	for _, op := range all.Operations {
+		if op.Kind == model.OpDelete {
+			out.Operation = op.ID
+		}
+	}
+	if err := s.printChanged(out, nil); err != nil || !s.waits() {
+		return err
+	}
+	return s.await(ctx, out.Operation)
 }
 
 func undeleteCommand() *command {
 	return clientCommand(&command{
-		Name: "undelete", ArgsUsage: "NAME", Usage: "restore a deleted cluster within its retention period",
-		Flags: waitFlags(defaultWaitTimeout),
+		Name: "undelete", ArgsUsage: "CLUSTER", Usage: "restore a deleted cluster within its retention period",
+		Description: withExamples("Starts the instances again, with the data that was kept.", "pgctl cluster undelete shop"),
+		Effect:      modifies,
+		Timeout:     defaultWaitTimeout,
+		Prints:      []any{api.ChangeResult{}},
 	}, func(ctx context.Context, s *session, args []string) error {
-		out, err := s.api.Undelete(ctx, api.Claim{}, args[0])
-		if err := s.printChanged(out, err); err != nil || !s.Bool("wait") {
+		name := args[0]
+		out, err := s.request(ctx, change{
+			effect: "restore the deleted cluster " + name,
+			send:   func(ctx context.Context) (api.ChangeResult, error) { return s.api.Undelete(ctx, api.Claim{}, name) },
+		})
+		if err != nil || !s.waits() {
 			return err
 		}
-		return s.awaitManifest(ctx, args[0], out.Index)
+		return s.awaitManifest(ctx, name, out.Index)
 	})
 }

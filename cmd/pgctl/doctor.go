@@ -18,6 +18,7 @@ func doctorCommand() *command {
 				"pgctl/production: \"false\" exempts a cluster.",
 			"pgctl doctor",
 			"pgctl doctor -o json"),
+		Prints: []any{api.Checkup{}},
 	}, func(ctx context.Context, s *session, _ []string) error {
 		out, err := s.api.Checkup(ctx)
 		if err != nil {

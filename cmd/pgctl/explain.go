@@ -7,29 +7,32 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/urfave/cli/v2"
-
 	"github.com/pgctl/pgctl/internal/manual"
 	"github.com/pgctl/pgctl/model"
 )
 
 func explainCommand() *command {
 	return &command{
-		Name: "explain", ArgsUsage: "[CODE]", Usage: "print the runbook of a problem or alert, or a guide",
+		Name: "explain", ArgsUsage: "[TOPIC]", Usage: "print the runbook of a problem or alert, or a guide",
 		Description: withExamples(
-			"CODE is the code of a problem, or the name of an alert, a runbook or a guide. Without it, all are\n"+
+			"TOPIC is the code of a problem, or the name of an alert, a runbook or a guide. Without it, all are\n"+
 				"listed. They are part of the binary, so this needs no daemon and no network.",
 			"pgctl explain primary-disk-full",
 			"pgctl explain PgctlClusterDown",
 			"pgctl explain guides/undo"),
-		Flags: []cli.Flag{outputFlag()},
-		Run:   explain,
+		Prints: []any{topicIndex{}, manual.Topic{}},
+		Run:    explain,
 	}
+}
+
+type topicIndex struct {
+	Runbooks []manual.Topic `json:"runbooks"`
+	Guides   []string       `json:"guides"`
 }
 
 func explain(_ context.Context, s *session, args []string) error {
 	if len(args) == 0 {
-		return s.print(map[string]any{"runbooks": manual.Runbooks(), "guides": manual.Guides()}, printTopics)
+		return s.print(topicIndex{Runbooks: manual.Runbooks(), Guides: manual.Guides()}, printTopics)
 	}
 
 	topic, ok := manual.Find(args[0])

@@ -18,22 +18,28 @@ import (
 
 func historyCommand() *command {
 	return clientCommand(&command{
-		Name: "history", ArgsUsage: "NAME", Usage: "tell a cluster's failovers, switchovers and outages",
+		Name: "history", ArgsUsage: "CLUSTER", Usage: "tell a cluster's failovers, switchovers and outages",
 		Description: withExamples(
 			"Each incident says what failed, how long clients waited, whether commits were lost, what pgctl did and\n"+
 				"what is left to do. The latest comes last.",
-			"pgctl history shop", "pgctl history shop --limit 1 --events"),
+			"pgctl history shop --since 7d", "pgctl history shop --limit 1 --with-events"),
 		Flags: []cli.Flag{
-			&cli.IntFlag{Name: "limit", Value: 20, Usage: "show the latest `NUMBER` incidents"},
-			&cli.BoolFlag{Name: "events", Usage: "list the events under each incident"},
+			sinceFlag(""),
+			limitFlag(20, "show the latest `NUMBER` incidents; --since alone shows all"),
+			&cli.BoolFlag{Name: "with-events", Usage: "list the events under each incident"},
 			&cli.BoolFlag{Name: "timelines", Usage: "list PostgreSQL's timelines instead, with the stages of each promotion"},
 		},
+		Prints: []any{[]api.Incident{}, []model.TimelineRecord{}},
 	}, func(ctx context.Context, s *session, args []string) error {
 		if s.Bool("timelines") {
 			return s.showTimelines(ctx, args[0])
 		}
 
-		out, err := s.api.Incidents(ctx, args[0], client.Recent{Limit: s.Int("limit")})
+		recent, err := s.recent()
+		if err != nil {
+			return err
+		}
+		out, err := s.api.Incidents(ctx, args[0], recent)
 		if err != nil {
 			return err
 		}
@@ -45,9 +51,9 @@ func historyCommand() *command {
 				if n > 0 {
 					fmt.Fprintln(w)
 				}
-				printIncident(w, i, s.Bool("events"))
+				printIncident(w, i, s.Bool("with-events"))
 			}
-			fmt.Fprintf(w, "\nfor tables or rows that a statement has removed, see pgctl changes %s\n", args[0])
+			fmt.Fprintf(w, "\nfor tables or rows that a statement has removed, see pgctl undo %s\n", args[0])
 		})
 	})
 }
@@ -86,6 +92,10 @@ func printIncident(w io.Writer, i api.Incident, withEvents bool) {
 }
 
 func (s *session) showTimelines(ctx context.Context, name string) error {
+	if s.IsSet("since") || s.IsSet("limit") {
+		return usageError("--since and --limit select incidents; --timelines lists all timelines")
+	}
+
 	out, err := s.api.Cluster(ctx, name, client.ReadOptions{})
 	if err != nil {
 		return err

@@ -40,31 +40,38 @@ func orNegative(n *int64) int64 {
 }
 
 func listCommand() *command {
-	orders := strings.Join(slices.Sorted(maps.Keys(listOrders)), ", ")
+	orders := slices.Sorted(maps.Keys(listOrders))
 	return clientCommand(&command{
 		Name: "list", Usage: "list clusters",
 		Description: withExamples("LOAD is the number of active sessions on the primary, and of its cores. RESTORABLE is "+
-			"the latest time to which a cluster can be restored.", "pgctl list", "pgctl list --sort load"),
-		Flags: []cli.Flag{&cli.StringFlag{Name: "sort", Value: "name", Usage: "sort by `COLUMN`: " + orders}},
+			"the latest time to which a cluster can be restored.", "pgctl list", "pgctl list --team acme --sort load"),
+		Flags:  []cli.Flag{sortFlag("name", orders), teamFlag("list only the clusters of `TEAM`")},
+		Prints: []any{[]listedCluster{}},
 	}, func(ctx context.Context, s *session, _ []string) error {
 		order := listOrders[s.String("sort")]
 		if order == nil {
-			return usageError("cannot sort by %q", s.String("sort")).At("sort").WithHint("use %s", orders)
+			return usageError("cannot sort by %q", s.String("sort")).At("sort").WithHint("use %s", strings.Join(orders, ", "))
 		}
 
-		out, err := s.api.Clusters(ctx, client.ReadOptions{})
+		clusters, err := s.clustersOf(ctx, s.String("team"))
 		if err != nil {
 			return err
 		}
 		loads, _ := s.api.FleetLoad(ctx) // the list is of use without it
 
 		list := []listedCluster{}
-		for _, c := range out.Clusters {
+		for _, c := range clusters {
 			list = append(list, listedCluster{c, loads.Clusters[c.Name]})
 		}
 		slices.SortStableFunc(list, order)
 		return s.print(list, func(w io.Writer) { printClusters(w, list) })
 	})
+}
+
+// clustersOf returns the clusters of a team, or all if team is empty.
+func (s *session) clustersOf(ctx context.Context, team string) ([]api.ClusterSummary, error) {
+	out, err := s.api.Clusters(ctx, client.ReadOptions{})
+	return slices.DeleteFunc(out.Clusters, func(c api.ClusterSummary) bool { return team != "" && c.Team != team }), err
 }
 
 func printClusters(w io.Writer, list []listedCluster) {

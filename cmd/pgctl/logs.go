@@ -2,8 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
 	"io"
 	"time"
 
@@ -16,18 +14,19 @@ import (
 
 func logsCommand() *command {
 	return clientCommand(&command{
-		Name: "logs", ArgsUsage: "NAME", Usage: "show the PostgreSQL logs of a cluster or an instance",
+		Name: "logs", ArgsUsage: "CLUSTER|INSTANCE", Usage: "show the PostgreSQL logs of a cluster or an instance",
 		Description: withExamples("Merges the logs of all instances by time. With -o json, each line is one entry.",
 			"pgctl logs shop -f",
 			"pgctl logs shop --since 2h --severity error",
 			"pgctl logs shop-1 --grep 'deadlock|still waiting'"),
 		Flags: []cli.Flag{
-			&cli.BoolFlag{Name: "follow", Aliases: []string{"f"}, Usage: "keep printing new entries"},
-			&cli.StringFlag{Name: "since", Usage: "show all entries from `TIME` on: 10m, 2d or 2026-03-01T14:30:00Z"},
+			followFlag(),
+			sinceFlag(""),
 			&cli.StringFlag{Name: "grep", Usage: "show only entries that match the regular expression `PATTERN`"},
-			&cli.StringFlag{Name: "severity", Usage: "show only `LEVEL` and above: log, warning, error, fatal, ..."},
-			&cli.IntFlag{Name: "limit", Aliases: []string{"n"}, Value: 200, Usage: "without --since, the last `N` entries"},
+			&cli.StringFlag{Name: "severity", Usage: "show only " + oneOf(api.LogSeverities...) + " and above"},
+			limitFlag(200, "without --since, show the latest `NUMBER` entries"),
 		},
+		Prints: []any{api.LogEntry{}},
 	}, showLogs)
 }
 
@@ -53,14 +52,10 @@ func showLogs(ctx context.Context, s *session, args []string) error {
 func (s *session) printLogEntries(entries []api.LogEntry) (err error) {
 	s.slowNotice.Stop()
 	for _, e := range entries {
-		switch s.format {
-		case "json":
-			err = json.NewEncoder(s.App.Writer).Encode(e)
-		case "yaml":
-			fmt.Fprintln(s.App.Writer, "---")
-			err = s.print(e, nil)
-		default:
+		if s.format == "table" { // its tabs are not cells
 			_, err = io.WriteString(s.App.Writer, logview.Format(e))
+		} else {
+			err = s.printEntry(e, nil)
 		}
 		if err != nil {
 			return err

@@ -2,7 +2,7 @@ package main
 
 import (
 	"context"
-	"slices"
+	"fmt"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -11,108 +11,134 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-// maintenanceCommand returns a command that submits a fixed maintenance request for a cluster.
-func maintenanceCommand(name, usage, description string, request api.MaintenanceRequest) *command {
-	return clientCommand(&command{
-		Name: name, ArgsUsage: "NAME", Usage: usage, Description: description,
-	}, func(ctx context.Context, s *session, args []string) error {
-		return s.printChanged(s.api.RequestMaintenance(ctx, args[0], request))
-	})
-}
-
 func pauseCommand() *command {
-	return maintenanceCommand("pause", "disable automatic failover",
-		"An election in progress is completed. Durability is unaffected. Nothing is restarted\n"+
-			"automatically until pgctl resume.",
-		api.MaintenanceRequest{Action: api.MaintenancePause})
+	return maintenanceCommand(api.MaintenancePause, "disable automatic failover of %s", &command{
+		Name: "pause", Usage: "disable automatic failover",
+		Description: withExamples(
+			"An election in progress is completed. Durability is unaffected. Nothing is restarted\n"+
+				"automatically until pgctl cluster resume.",
+			"pgctl cluster pause shop"),
+	})
 }
 
 func resumeCommand() *command {
-	return maintenanceCommand("resume", "enable automatic failover again", "",
-		api.MaintenanceRequest{Action: api.MaintenanceResume})
+	return maintenanceCommand(api.MaintenanceResume, "enable automatic failover of %s", &command{
+		Name: "resume", Usage: "enable automatic failover again",
+		Description: withExamples("Restarts that the pause has held back continue.", "pgctl cluster resume shop"),
+	})
 }
 
 func reloadCommand() *command {
-	return maintenanceCommand("reload", "reload the PostgreSQL configuration on all instances", "",
-		api.MaintenanceRequest{Action: api.MaintenanceReload})
+	return maintenanceCommand(api.MaintenanceReload, "reload the configuration on all instances of %s", &command{
+		Name: "reload", Usage: "reload the PostgreSQL configuration on all instances",
+		Description: withExamples("Returns when all instances have reloaded. A change of the manifest needs no reload.",
+			"pgctl cluster reload shop"),
+	})
 }
 
-func reinitCommand() *command {
-	return clientCommand(&command{
-		Name: "reinit", ArgsUsage: "NAME INSTANCE", Usage: "reinitialize a standby from a new base backup",
-		Description: withExamples(
-			"The standby is first removed from synchronous replication. Its old data directory is kept\n"+
-				"next to the new one. A standby that may have the last intact data is refused.",
-			"pgctl reinit shop shop-2 --wait"),
-		Flags: waitFlags(defaultWaitTimeout),
-	}, func(ctx context.Context, s *session, args []string) error {
-		return s.submit(ctx, args[0], api.MaintenanceRequest{Action: api.MaintenanceReinit, Instance: args[1]})
+// maintenanceCommand completes a command whose action is in effect with the response. The name of the cluster replaces
+// %s in effect.
+func maintenanceCommand(action api.MaintenanceAction, effect string, c *command) *command {
+	c.ArgsUsage = "CLUSTER"
+	c.Effect = modifies
+	c.Prints = []any{api.ChangeResult{}}
+	return clientCommand(c, func(ctx context.Context, s *session, args []string) error {
+		return s.carryOut(ctx, s.maintenance(args[0], fmt.Sprintf(effect, args[0]), api.MaintenanceRequest{Action: action}))
 	})
+}
+
+func (s *session) maintenance(cluster, effect string, request api.MaintenanceRequest) change {
+	return change{
+		effect:   effect,
+		harmless: request.Action == api.MaintenanceCancel,
+		send: func(ctx context.Context) (api.ChangeResult, error) {
+			return s.api.RequestMaintenance(ctx, cluster, request)
+		},
+	}
 }
 
 func restartCommand() *command {
 	return clientCommand(&command{
-		Name: "restart", ArgsUsage: "NAME [INSTANCE]", Usage: "restart instances one at a time, standbys first",
+		Name: "restart", ArgsUsage: "CLUSTER|INSTANCE", Usage: "restart instances one at a time, standbys first",
 		Description: withExamples(
 			"Without --rolling the primary restarts in place, which interrupts writes for a few seconds.\n"+
 				"Restarts wait while the cluster is unhealthy or paused, and for its maintenance window unless\n"+
-				"--now or --at is given.",
-			"pgctl restart shop --rolling --wait",
+				"--now or --at is given. If a name could mean either, write cluster/shop-1 or instance/shop-1.",
+			"pgctl restart shop --rolling",
+			"pgctl restart shop-1",
 			"pgctl restart shop --pending --at 03:00"),
-		Flags: slices.Concat([]cli.Flag{
+		Effect:  disrupts,
+		Timeout: time.Hour, // each instance writes a checkpoint, and may have WAL to replay
+		Flags: append([]cli.Flag{
 			&cli.BoolFlag{Name: "rolling", Usage: "switch over before restarting the primary"},
 			&cli.BoolFlag{Name: "pending", Usage: "restart only instances with settings pending a restart"},
-		}, scheduleFlags(), waitFlags(defaultWaitTimeout)),
-	}, func(ctx context.Context, s *session, args []string) error {
-		request := api.MaintenanceRequest{
-			Action:  api.MaintenanceRestart,
-			Rolling: s.Bool("rolling"),
-			Pending: s.Bool("pending"),
-			Now:     s.Bool("now"),
-		}
-		if len(args) > 1 {
-			request.Instance = args[1]
-		}
-		return s.schedule(ctx, args[0], request)
+		}, scheduleFlags()...),
+		Prints: []any{api.ChangeResult{}},
+	}, restart)
+}
+
+func restart(ctx context.Context, s *session, args []string) error {
+	subject, err := s.api.Resolve(ctx, args[0])
+	if err != nil {
+		return err
+	}
+	cluster := subject.Cluster.Name
+	if subject.Instance != "" && s.Bool("cancel") {
+		return usageError("--cancel applies to a whole cluster").WithHint("use pgctl restart %s --cancel", cluster)
+	}
+
+	what := "cluster " + cluster
+	if subject.Instance != "" {
+		what = "instance " + subject.Instance
+	}
+	return s.schedule(ctx, cluster, "restart "+what+" and disconnect its clients", api.MaintenanceRequest{
+		Action:   api.MaintenanceRestart,
+		Instance: subject.Instance,
+		Rolling:  s.Bool("rolling"),
+		Pending:  s.Bool("pending"),
+		Now:      s.Bool("now"),
 	})
 }
 
 func scheduleFlags() []cli.Flag {
 	return []cli.Flag{
-		&cli.StringFlag{Name: "at", Usage: "schedule for `TIME`: 2030-01-31T03:00:00Z, or 03:00 in local time"},
-		&cli.BoolFlag{Name: "cancel", Usage: "cancel the scheduled operation"},
+		atFlag("schedule for `TIME`, and exit with status 11: 2030-01-31T03:00:00Z, or 03:00 in local time"),
+		cancelFlag("cancel the scheduled operation"),
 		nowFlag(),
 	}
 }
 
-// schedule submits a maintenance request, honoring --at and --cancel.
-func (s *session) schedule(ctx context.Context, name string, request api.MaintenanceRequest) error {
+// schedule carries out a maintenance request, honoring --at and --cancel.
+func (s *session) schedule(ctx context.Context, cluster, effect string, request api.MaintenanceRequest) error {
 	switch at := s.String("at"); {
 	case s.Bool("cancel") && at != "":
 		return usageError("--at and --cancel cannot be used together").At("at")
 	case at != "" && s.Bool("now"):
 		return usageError("--at and --now cannot be used together").At("now").
 			WithHint("a scheduled operation ignores the maintenance window")
-	case at != "" && s.Bool("wait"):
-		return usageError("--at and --wait cannot be used together").At("wait").
-			WithHint("schedule it, and follow it with pgctl operations wait")
 	case s.Bool("cancel"):
 		request = api.MaintenanceRequest{Action: api.MaintenanceCancel}
+		return s.carryOut(ctx, s.maintenance(cluster, "cancel the scheduled maintenance of "+cluster, request))
 	case at != "":
 		when, err := model.ParseFutureTime(at, "at", time.Now())
 		if err != nil {
 			return err
 		}
 		request.At = &when
+		effect += " at " + formatTime(when)
 	}
-	return s.submit(ctx, name, request)
+	return s.carryOutOperation(ctx, s.maintenance(cluster, effect, request))
 }
 
-// submit sends a maintenance request and follows its operation.
-func (s *session) submit(ctx context.Context, name string, request api.MaintenanceRequest) error {
-	out, err := s.api.RequestMaintenance(ctx, name, request)
-	if request.Action == api.MaintenanceCancel {
-		return s.printChanged(out, err)
+// carryOutOperation is like carryOut for a change that always takes an operation. If the daemon has found none, the
+// change is not known to be done.
+func (s *session) carryOutOperation(ctx context.Context, c change) error {
+	out, err := s.request(ctx, c)
+	if err != nil || s.Bool("dry-run") {
+		return err
 	}
-	return s.followChange(ctx, out, err)
+	if out.Operation == 0 && (!out.Changed || !s.waits()) {
+		return nil
+	}
+	return s.follow(ctx, out.Operation)
 }

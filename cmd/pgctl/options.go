@@ -93,6 +93,32 @@ func followFlag() cli.Flag {
 	return &cli.BoolFlag{Name: "follow", Aliases: []string{"f"}, Usage: "keep printing new entries"}
 }
 
+func allFlag(usage string) cli.Flag { return &cli.BoolFlag{Name: "all", Usage: usage} }
+
+func sortFlag(value string, columns []string) cli.Flag {
+	return &cli.StringFlag{Name: "sort", Value: value, Usage: "sort by " + oneOf(columns...)}
+}
+
+func poolerFlag(usage string) cli.Flag { return &cli.BoolFlag{Name: "pooler", Usage: usage} }
+
+// toFlag takes the INSTANCE to promote.
+func toFlag(usage string) cli.Flag { return &cli.StringFlag{Name: "to", Usage: usage} }
+
+func cancelFlag(usage string) cli.Flag { return &cli.BoolFlag{Name: "cancel", Usage: usage} }
+
+func nowFlag() cli.Flag {
+	return &cli.BoolFlag{Name: "now", Usage: "do not wait for a maintenance window"}
+}
+
+// oneOf returns the placeholder of an option that takes one of values.
+func oneOf[T ~string](values ...T) string {
+	var words []string
+	for _, value := range values {
+		words = append(words, strings.ToLower(string(value)))
+	}
+	return "`" + strings.Join(words, "|") + "`"
+}
+
 func takeOverFlag(usage string) cli.Flag { return &cli.BoolFlag{Name: "take-over", Usage: usage} }
 
 func allowSlotLossFlag(usage string) cli.Flag {

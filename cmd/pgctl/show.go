@@ -10,6 +10,7 @@ import (
 
 	"github.com/dustin/go-humanize/english"
 	"github.com/urfave/cli/v2"
+	"go.yaml.in/yaml/v3"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
@@ -18,13 +19,14 @@ import (
 
 func showCommand() *command {
 	return clientCommand(&command{
-		Name: "show", ArgsUsage: "NAME", Usage: "show a cluster's spec, leadership and instances",
+		Name: "show", ArgsUsage: "CLUSTER", Usage: "show a cluster's spec, leadership and instances",
 		Description: withExamples("Lists each instance with its role, timeline, LSN and replication lag.",
 			"pgctl show shop",
 			"pgctl show shop --manifest > shop.yaml"),
 		Flags: []cli.Flag{
 			&cli.BoolFlag{Name: "manifest", Usage: "print only the spec, as a manifest for pgctl apply"},
 		},
+		Prints: []any{api.ClusterDetail{}, manifestDocument{}},
 	}, func(ctx context.Context, s *session, args []string) error {
 		out, err := s.api.Cluster(ctx, args[0], client.ReadOptions{})
 		if err != nil {
@@ -32,11 +34,31 @@ func showCommand() *command {
 		}
 
 		if s.Bool("manifest") {
-			_, err = io.WriteString(s.raw, out.Manifest)
-			return err
+			return s.printManifest(out.Manifest)
 		}
 		return s.print(out, func(w io.Writer) { printDetail(w, out) })
 	})
+}
+
+// manifestDocument is a manifest in JSON, which apply accepts too.
+type manifestDocument struct {
+	APIVersion string         `json:"apiVersion" yaml:"apiVersion"`
+	Kind       string         `json:"kind"`
+	Metadata   map[string]any `json:"metadata"`
+	Spec       map[string]any `json:"spec"`
+}
+
+func (s *session) printManifest(text string) error {
+	if s.format != "json" {
+		_, err := io.WriteString(s.raw, text)
+		return err
+	}
+
+	var document manifestDocument
+	if err := yaml.Unmarshal([]byte(text), &document); err != nil {
+		return err
+	}
+	return s.print(document, nil)
 }
 
 func printServices(w io.Writer, c *model.Cluster) {

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/urfave/cli/v2"
+
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/internal/clock"
@@ -22,15 +24,24 @@ const serverHeartbeatTimeout = 5 * time.Second
 
 func statusCommand() *command {
 	return clientCommand(&command{
-		Name: "status", ArgsUsage: "[NAME]", Usage: "show cluster health, problems and suggested fixes",
-		Description: withExamples("Exits with status 0 if healthy, 3 if degraded or being created, and 4 if down.",
+		Name: "status", ArgsUsage: "[CLUSTER]", Usage: "show cluster health, problems and suggested fixes",
+		Description: withExamples(
+			"Exits with status 0 if healthy, 3 if degraded or being created, and 4 if down. The worst of the\n"+
+				"clusters shown decides; without a Raft quorum, none counts as healthy.",
 			"pgctl status",
+			"pgctl status --team acme",
 			"pgctl status shop -o json"),
+		Flags:  []cli.Flag{teamFlag("show only the clusters of `TEAM`")},
+		Prints: []any{api.StatusResponse{}, api.Statuses{}},
 	}, showStatus)
 }
 
 // showStatus prints the health of one or all clusters and derives the exit status from the worst.
 func showStatus(ctx context.Context, s *session, args []string) error {
+	if len(args) == 1 && s.IsSet("team") {
+		return usageError("give either CLUSTER or --team")
+	}
+
 	var list []api.ClusterStatus
 	var value any
 	var installation *api.InstallationStatus
@@ -42,7 +53,7 @@ func showStatus(ctx context.Context, s *session, args []string) error {
 		list = []api.ClusterStatus{out.ClusterStatus}
 		value = out
 	} else {
-		out, err := s.api.Statuses(ctx, client.ReadOptions{})
+		out, err := s.statusesOf(ctx, s.String("team"))
 		if err != nil {
 			return err
 		}
@@ -85,6 +96,28 @@ func showStatus(ctx context.Context, s *session, args []string) error {
 	return nil
 }
 
+// statusesOf returns the health of a team's clusters or, if team is empty, of the whole installation.
+func (s *session) statusesOf(ctx context.Context, team string) (api.Statuses, error) {
+	out, err := s.api.Statuses(ctx, client.ReadOptions{})
+	if err != nil || team == "" {
+		return out, err
+	}
+
+	owned, err := s.clustersOf(ctx, team)
+	if err != nil {
+		return out, err
+	}
+	if len(owned) == 0 { // a check with a misspelled team must not pass
+		return out, model.Errorf(model.CodeNotFound, "team %q has no cluster", team)
+	}
+
+	out.Installation = nil
+	out.Clusters = slices.DeleteFunc(out.Clusters, func(status api.ClusterStatus) bool {
+		return !slices.ContainsFunc(owned, func(c api.ClusterSummary) bool { return c.Name == status.Name })
+	})
+	return out, nil
+}
+
 // checkQuorum returns why the Raft group has no quorum, or "" if it has one. It checks twice, because a
 // daemon that has just started has not received heartbeats yet.
 func (s *session) checkQuorum(ctx context.Context) (reason string) {
@@ -125,7 +158,7 @@ func quorumProblem(all api.Servers) string {
 	if 2*reachable > voters || !known {
 		return ""
 	}
-	return fmt.Sprintf("%d of %d are reachable; failover is impossible without a quorum (see pgctl servers)",
+	return fmt.Sprintf("%d of %d are reachable; failover is impossible without a quorum (see pgctl system raft list)",
 		reachable, voters)
 }
 

@@ -2,28 +2,32 @@ package main
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/pgctl/pgctl/api/client"
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 )
 
 func terminateCommand() *command {
 	return clientCommand(&command{
-		Name: "terminate", ArgsUsage: "NAME", Usage: "end client sessions, even if no connection is left",
-		Description: withExamples("Ends the sessions that match all given flags, and rolls back their transactions.",
-			"pgctl terminate shop --user app --idle",
-			"pgctl terminate shop --instance shop-1 --pid 4711"),
+		Name: "terminate", ArgsUsage: "CLUSTER|INSTANCE", Usage: "end client sessions, even if no connection is left",
+		Description: withExamples(
+			"Ends the sessions that match all given options, and rolls back their transactions. A cluster stands\n"+
+				"for its primary.",
+			"pgctl client terminate shop --user app --idle",
+			"pgctl client terminate shop-1 --pid 4711"),
+		Effect: disrupts,
 		Flags: []cli.Flag{
-			&cli.StringFlag{Name: "instance", Usage: "on `INSTANCE` (default: the primary)"},
-			&cli.StringFlag{Name: "user", Aliases: []string{"U"}, Usage: "sessions of `ROLE`"},
-			&cli.StringFlag{Name: "database", Aliases: []string{"d"}, Usage: "sessions in database `NAME`"},
+			userFlag("sessions of `ROLE`"),
+			databaseFlag("sessions in `DATABASE`"),
 			&cli.BoolFlag{Name: "idle", Usage: "sessions that are outside a transaction"},
 			&cli.IntFlag{Name: "pid", Usage: "the session with process ID `PID`"},
-			&cli.Int64Flag{Name: "xmin-age", Usage: "sessions that hold back VACUUM by at least `N` transactions"},
-			&cli.BoolFlag{Name: "pooler", Usage: "all clients of --database in the poolers beside the instance"},
+			&cli.Int64Flag{Name: "xmin-age", Usage: "sessions that hold back VACUUM by at least `NUMBER` transactions"},
+			poolerFlag("all clients of --database in the poolers beside the instance"),
 		},
+		Prints: []any{api.ChangeResult{}},
 	}, terminateSessions)
 }
 
@@ -42,30 +46,27 @@ func terminateSessions(ctx context.Context, s *session, args []string) error {
 		return usageError("--pooler selects only by --database")
 	}
 
-	instance, err := s.instanceOrPrimary(ctx, args[0], s.String("instance"))
+	subject, err := s.api.Resolve(ctx, args[0])
 	if err != nil {
 		return err
 	}
-	if s.Bool("pooler") {
-		return s.printChanged(s.api.DisconnectPoolerClients(ctx, instance, filter.Database))
-	}
-	return s.printChanged(s.api.TerminateSessions(ctx, instance, filter))
-}
-
-// instanceOrPrimary returns name if the cluster has that instance, or its primary if name is empty.
-func (s *session) instanceOrPrimary(ctx context.Context, cluster, name string) (string, error) {
-	detail, err := s.api.Cluster(ctx, cluster, client.ReadOptions{})
+	instance, err := subject.InstanceOrPrimary()
 	if err != nil {
-		return "", err
+		return err
 	}
 
-	for _, i := range detail.Instances {
-		if i.Name == name || (name == "" && detail.Leadership != nil && i.Incarnation == detail.Leadership.Primary) {
-			return i.Name, nil
-		}
+	if s.Bool("pooler") {
+		return s.carryOut(ctx, change{
+			effect: fmt.Sprintf("disconnect the clients of database %s from the poolers beside %s", filter.Database, instance),
+			send: func(ctx context.Context) (api.ChangeResult, error) {
+				return s.api.DisconnectPoolerClients(ctx, instance, filter.Database)
+			},
+		})
 	}
-	if name != "" {
-		return "", model.Errorf(model.CodeNotFound, "cluster %s has no instance %q", cluster, name)
-	}
-	return "", model.Errorf(model.CodeUnavailable, "cluster %s has no primary", cluster)
+	return s.carryOut(ctx, change{
+		effect: "end the matching sessions on " + instance + ", and roll back their transactions",
+		send: func(ctx context.Context) (api.ChangeResult, error) {
+			return s.api.TerminateSessions(ctx, instance, filter)
+		},
+	})
 }

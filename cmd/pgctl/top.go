@@ -12,12 +12,15 @@ import (
 	"github.com/urfave/cli/v2"
 	"golang.org/x/term"
 
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/client"
+	"github.com/pgctl/pgctl/api/pgview"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/monitor/top"
 )
 
 func topCommand() *command {
-	return &command{
+	return clientCommand(&command{
 		Name: "top", ArgsUsage: "CLUSTER|INSTANCE", Usage: "show what every PostgreSQL process is doing, now or earlier",
 		Description: withExamples("Displays an instance, or the primary of a cluster, and refreshes every second. "+
 			"Blocked processes appear under their blocker. The last lines list the keys. With --since, it prints "+
@@ -28,24 +31,26 @@ func topCommand() *command {
 			"pgctl top shop --at 14:05:30 -o json",
 			"pgctl top shop --since 7d --by query",
 			"pgctl top shop --since 2h --by query --compare 1w"),
-		Flags: append(clientFlags(),
+		Flags: []cli.Flag{
 			&cli.BoolFlag{Name: "once", Usage: "print one sample and exit; the default without a terminal"},
-			&cli.StringFlag{Name: "at", Usage: "show the past at `TIME`: 90s for that long ago, 14:05:30, or RFC 3339"},
-			&cli.BoolFlag{Name: "all", Usage: "include idle sessions and sleeping background processes, or all rows"},
-			&cli.StringFlag{Name: "sort", Value: "age", Usage: "sort by `COLUMN`: " + strings.Join(top.Orders(), ", ")},
-			&cli.StringFlag{Name: "since", Usage: "print the load from `TIME` on, such as 7d or 2026-03-01"},
+			atFlag("show the past at `TIME`: 90s for that long ago, 14:05:30, or RFC 3339"),
+			allFlag("include idle sessions and sleeping background processes, or all rows"),
+			sortFlag("age", top.Orders()),
+			sinceFlag(""),
 			&cli.StringFlag{Name: "until", Usage: "end the range of --since at `TIME` instead of now"},
-			&cli.StringFlag{Name: "by", Usage: "break the load down by `WHAT`: query, wait, user, application or database"},
+			&cli.StringFlag{Name: "by", Usage: "break the load down by " + oneOf(pgview.Dimensions[:]...)},
 			&cli.StringFlag{Name: "compare", Usage: "order by the change against the range that is `DURATION` earlier"},
-			&cli.StringFlag{Name: "role", Usage: "print the load of the instances in `ROLE`: primary or standby"},
-		),
-		Run: connected(showTop),
-	}
+			&cli.StringFlag{
+				Name: "instance-role", Usage: "print the load of the instances that are " + oneOf(api.RolePrimary, api.RoleStandby),
+			},
+		},
+		Prints: []any{pgview.Sample{}, pgview.Load{}},
+	}, showTop)
 }
 
 func showTop(ctx context.Context, s *session, args []string) error {
-	if slices.ContainsFunc([]string{"since", "until", "by", "compare", "role"}, s.IsSet) {
-		return showLoad(ctx, s, args[0])
+	if slices.ContainsFunc([]string{"since", "until", "by", "compare", "instance-role"}, s.IsSet) {
+		return showLoad(ctx, s, strings.TrimPrefix(args[0], client.ClusterPrefix))
 	}
 
 	view := top.View{Sort: s.String("sort"), All: s.Bool("all")}
@@ -87,7 +92,7 @@ func showLoad(ctx context.Context, s *session, cluster string) error {
 		"to":      {to},
 		"by":      {cmp.Or(s.String("by"), "query")},
 		"compare": {s.String("compare")},
-		"role":    {s.String("role")},
+		"role":    {s.String("instance-role")},
 	})
 	if err != nil {
 		e := model.AsError(err)
@@ -96,6 +101,8 @@ func showLoad(ctx context.Context, s *session, cluster string) error {
 			e.Field = "--since"
 		case "to":
 			e.Field = "--until"
+		case "role":
+			e.Field = "--instance-role"
 		}
 		return e
 	}

@@ -47,8 +47,8 @@ func group(name, usage string, commands ...*command) *command {
 
 func clusterGroup() *command {
 	return group("cluster", "edit, pause, resume, reload, undelete, advise, compare; slots and leftovers",
-		undeleteCommand(), pauseCommand(), resumeCommand(), reloadCommand(), adviseCommand(), compareCommand(),
-		slotsCommand(), leftoversCommand())
+		editCommand(), pauseCommand(), resumeCommand(), reloadCommand(), undeleteCommand(), adviseCommand(),
+		compareCommand(), slotGroup(), leftoverGroup())
 }
 
 func instanceGroup() *command {
@@ -56,15 +56,16 @@ func instanceGroup() *command {
 }
 
 func databaseGroup() *command {
-	return group("database", "drop a database", dropCommand())
+	return group("database", "drop a database", dropDatabaseCommand())
 }
 
 func roleGroup() *command {
-	return group("role", "print or rotate a role's password, or drop a role", passwordCommand(), serviceFileCommand())
+	return group("role", "print or rotate a role's password, or drop a role",
+		passwordCommand(), rotatePasswordCommand(), dropRoleCommand())
 }
 
 func clientGroup() *command {
-	return group("client", "list who connects, or terminate sessions", clientsCommand(), terminateCommand())
+	return group("client", "list who connects, or terminate sessions", listClientsCommand(), terminateCommand())
 }
 
 func migrationGroup() *command {

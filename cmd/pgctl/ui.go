@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"runtime"
@@ -16,7 +17,7 @@ import (
 
 func uiCommand() *command {
 	return clientCommand(&command{
-		Name: "ui", ArgsUsage: "[NAME]", Usage: "open the web console in a browser",
+		Name: "ui", ArgsUsage: "[CLUSTER]", Usage: "open the web console in a browser",
 		Description: withExamples(
 			"Serves the console on 127.0.0.1 with your credentials until you press Ctrl-C. The printed link\n"+
 				"grants your access to anyone who opens it on this machine.",
@@ -27,7 +28,12 @@ func uiCommand() *command {
 			&cli.UintFlag{Name: "port", Usage: "listen on `PORT`", DefaultText: "any free port"},
 			&cli.BoolFlag{Name: "no-browser", Usage: "only print the link"},
 		},
+		Prints: []any{consoleLink{}},
 	}, serveConsole)
+}
+
+type consoleLink struct {
+	URL string `json:"url"`
 }
 
 func serveConsole(ctx context.Context, s *session, args []string) error {
@@ -49,7 +55,10 @@ func serveConsole(ctx context.Context, s *session, args []string) error {
 	}
 
 	s.progressf("The console is at this link until you press Ctrl-C:")
-	fmt.Fprintln(s.App.Writer, local.URL())
+	link := consoleLink{URL: local.URL()}
+	if err := s.print(link, func(w io.Writer) { fmt.Fprintln(w, link.URL) }); err != nil {
+		return err
+	}
 	if !s.Bool("no-browser") {
 		openBrowser(local.LaunchURL())
 	}

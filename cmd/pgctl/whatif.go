@@ -21,9 +21,10 @@ func whatifCommand() *command {
 			"pgctl whatif --host db-2",
 			"pgctl whatif --dc fra -o json"),
 		Flags: []cli.Flag{
-			&cli.StringSliceFlag{Name: "host", Usage: "show the loss of `HOST` cluster by cluster"},
-			&cli.StringSliceFlag{Name: "dc", Usage: "show the loss of data center `NAME` cluster by cluster"},
+			repeatable(hostFlag("show the loss of `HOST` cluster by cluster")),
+			repeatable(dcFlag("show the loss of data center `DC` cluster by cluster")),
 		},
+		Prints: []any{api.WhatIf{}},
 	}, func(ctx context.Context, s *session, _ []string) error {
 		host := s.StringSlice("host")
 		dc := s.StringSlice("dc")

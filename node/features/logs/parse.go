@@ -17,11 +17,9 @@ import (
 const maxEntrySize = 32 << 10 // bytes of an entry that are kept
 
 var (
-	// severities are in ascending order, which is that of client_min_messages.
-	severities = []string{"DEBUG", "LOG", "INFO", "NOTICE", "WARNING", "ERROR", "FATAL", "PANIC"}
 	// detailLabels start the further lines of a message; see send_message_to_server_log in elog.c.
 	detailLabels = []string{"DETAIL", "HINT", "QUERY", "CONTEXT", "LOCATION", "BACKTRACE", "STATEMENT"}
-	labels       = slices.Concat(severities, detailLabels)
+	labels       = slices.Concat(api.LogSeverities, detailLabels)
 
 	timePattern = regexp.MustCompile(`\d{4}-\d\d-\d\d \d\d:\d\d:\d\d(\.\d{3})? ([A-Z]{3,5}|[+-]\d{2,4})`) // %m, %t
 	pidPattern  = regexp.MustCompile(`\[\d{1,9}\]`)
@@ -106,7 +104,7 @@ func (s *scanner) consume() {
 // reports whether it found a message.
 func (s *scanner) align(limit int64) bool {
 	for first := true; s.peek() != nil && s.offset <= limit; first = false {
-		if !first && slices.Contains(severities, s.next.label) {
+		if !first && slices.Contains(api.LogSeverities, s.next.label) {
 			return true
 		}
 		s.consume()

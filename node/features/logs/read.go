@@ -36,10 +36,10 @@ func (q query) isTail() bool { return q.After == nil && q.Since.IsZero() }
 
 // filter returns the test for Grep and Severity, or an error that names the invalid one.
 func (q query) filter() (func(api.LogEntry) bool, error) {
-	lowest := slices.Index(severities, strings.ToUpper(q.Severity))
+	lowest := slices.Index(api.LogSeverities, strings.ToUpper(q.Severity))
 	if lowest < 0 && q.Severity != "" {
 		return nil, model.Invalid("severity", "unknown severity %.40q", q.Severity).
-			WithHint("use one of %s", strings.ToLower(strings.Join(severities, ", ")))
+			WithHint("use one of %s", strings.ToLower(strings.Join(api.LogSeverities, ", ")))
 	}
 
 	if len(q.Grep) > maxPattern {
@@ -51,7 +51,7 @@ func (q query) filter() (func(api.LogEntry) bool, error) {
 	}
 
 	return func(e api.LogEntry) bool {
-		return slices.Index(severities, e.Severity) >= lowest &&
+		return slices.Index(api.LogSeverities, e.Severity) >= lowest &&
 			(pattern.MatchString(e.Message) || pattern.MatchString(e.Details) || pattern.MatchString(e.Session))
 	}, nil
 }

@@ -10,14 +10,15 @@ import (
 	"github.com/pgctl/pgctl/api"
 )
 
-func clientsCommand() *command {
+func listClientsCommand() *command {
 	return clientCommand(&command{
-		Name: "clients", ArgsUsage: "NAME", Usage: "list who connects, and who has not returned after a failover",
+		Name: "list", ArgsUsage: "CLUSTER", Usage: "list who connects, and who has not returned after a failover",
 		Description: withExamples(
 			"Lists the clients of the primary, the standbys and the poolers in the last 8 days. After a failover or\n"+
 				"switchover, it shows how long each application took to return once the new primary had opened.\n"+
 				"Sessions are sampled once a second, so short ones can be missed.",
-			"pgctl clients shop", "pgctl clients shop -o json"),
+			"pgctl client list shop", "pgctl client list shop -o json"),
+		Prints: []any{api.Clients{}},
 	}, func(ctx context.Context, s *session, args []string) error {
 		out, err := s.api.Clients(ctx, args[0])
 		if err != nil {
