@@ -82,7 +82,7 @@ func entryFlags() []cli.Flag {
 		&cli.StringFlag{Name: "name", Usage: "call it `NEW-HOST` (default: the machine's host name)"},
 		dcFlag("the host is in data center `DC`"),
 		&cli.StringSliceFlag{Name: "label", Usage: "`KEY=VALUE` label for cluster placement"},
-		&cli.StringFlag{Name: "server", Usage: "`" + choices(voters.Policies) + "`: whether it becomes a Raft server"},
+		&cli.StringFlag{Name: "server", Usage: oneOf(voters.Policies...) + ": whether it becomes a Raft server"},
 		&cli.BoolFlag{Name: "witness", Usage: "make it a Raft server that gets no PostgreSQL and no instances"},
 	}
 }

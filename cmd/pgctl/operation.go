@@ -122,10 +122,9 @@ func listOperations(ctx context.Context, s *session, _ []string) error {
 func (s *session) cancelOperation(ctx context.Context, id model.OperationID) error {
 	outcome := "is canceled"
 	if s.Bool("dry-run") {
-		ctx = client.DryRun(ctx)
 		outcome = "would be canceled"
 	}
-	out, err := s.api.CancelOperation(ctx, id)
+	out, err := s.api.CancelOperation(s.orDryRun(ctx), id)
 	if err != nil {
 		return err
 	}

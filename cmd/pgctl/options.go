@@ -29,7 +29,7 @@ func installationFlag(usage string) cli.Flag {
 
 // roleFlag takes the rights of a caller of the API. whose completes "the role of".
 func roleFlag(value model.Role, whose string) cli.Flag {
-	usage := "`" + choices(model.CallerRoles) + "`: the role of " + whose
+	usage := oneOf(model.CallerRoles...) + ": the role of " + whose
 	return &cli.StringFlag{Name: "role", Value: string(value), Usage: usage}
 }
 
@@ -110,14 +110,8 @@ func nowFlag() cli.Flag {
 	return &cli.BoolFlag{Name: "now", Usage: "do not wait for a maintenance window"}
 }
 
-// oneOf returns the placeholder of an option that takes one of values.
-func oneOf[T ~string](values ...T) string {
-	var words []string
-	for _, value := range values {
-		words = append(words, strings.ToLower(string(value)))
-	}
-	return "`" + strings.Join(words, "|") + "`"
-}
+// oneOf returns the placeholder of an option that takes one of values, as its usage has it.
+func oneOf[T ~string](values ...T) string { return "`" + strings.ToLower(choices(values)) + "`" }
 
 func takeOverFlag(usage string) cli.Flag { return &cli.BoolFlag{Name: "take-over", Usage: usage} }
 

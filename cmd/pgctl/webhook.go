@@ -29,7 +29,7 @@ func webhookSetCommand() *command {
 		Effect: modifies,
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "url-file", Usage: "read the URL, a secret, from `FILE`; - is standard input"},
-			formatFlag("send the events as `" + choices(api.WebhookFormats) + "`"),
+			formatFlag("send the events as " + oneOf(api.WebhookFormats...)),
 			&cli.StringFlag{Name: "events", Usage: "comma-separated `LIST` of severities and kinds of events"},
 			&cli.BoolFlag{Name: "new-key", Usage: "replace the signing key"},
 		},
