@@ -101,6 +101,10 @@ func clientConfig(c *cli.Context) (client.Config, error) {
 		out.Addresses = strings.Split(list, ",")
 	}
 	if len(out.Addresses) == 0 {
+		if cfg, _ := contexts.Read(path); cfg.Current == "" && len(cfg.Contexts) > 0 { // Load has just read the file
+			return out, usageError("no context is current").
+				WithHint("choose one of %s with pgctl context use CONTEXT", strings.Join(cfg.Names(), ", "))
+		}
 		return out, usageError("no daemon address is configured").WithHint("either write %s:\n"+
 			"    current = \"prod\"\n    [contexts.prod]\n    addresses = [\"10.0.0.11:7432\"]\n"+
 			"    ca = \"ca.pem\"\n    cert = \"me.pem\"\n    key = \"me-key.pem\"\n"+

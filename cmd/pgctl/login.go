@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/x509"
+	"fmt"
 	"io"
 	"net"
 	"os"
@@ -25,14 +26,16 @@ func loginCommand() *command {
 			"ADDRESS is the address of any daemon. The token is prompted for or read from standard input.\n"+
 				"Without --ca or --ca-fingerprint you are asked to confirm the CA's fingerprint. To print it,\n"+
 				"run on any host: openssl x509 -noout -fingerprint -sha256 -in /etc/pgctl/tls/ca.pem",
-			"pgctl login 10.0.0.11",
-			"pgctl login 10.0.0.11 --oidc",
-			"pgctl login 10.0.0.11 --context prod --ca ca.pem < token"),
+			"pgctl context login 10.0.0.11",
+			"pgctl context login 10.0.0.11 --oidc",
+			"pgctl context login 10.0.0.11 --context prod --ca ca.pem < token"),
 		Flags: append([]cli.Flag{
 			caFingerprintFlag(),
 			&cli.BoolFlag{Name: "oidc", Usage: "sign in at the identity provider with a browser, instead of using a token"},
 		}, clientFlags()...),
-		Run: login,
+		Effect: modifies,
+		Prints: []any{contexts.LoginResult{}},
+		Run:    login,
 	}
 }
 
@@ -44,7 +47,8 @@ func login(ctx context.Context, s *session, _ []string) error {
 	configured, _, _ := strings.Cut(s.String("address"), ",")
 	address := cmp.Or(s.Args().First(), configured)
 	if address == "" {
-		return usageError("no address specified").WithHint("give the address of any daemon: pgctl login 10.0.0.11:7432")
+		return usageError("no address specified").
+			WithHint("give the address of any daemon: pgctl context login 10.0.0.11:7432")
 	}
 	address = withDefaultPort(address)
 
@@ -64,12 +68,13 @@ func login(ctx context.Context, s *session, _ []string) error {
 		CA:        ca,
 		UserAgent: userAgent(),
 		Cert:      s.String("cert"),
-		Key:       s.String("key"),
+		Key:       s.String("key-file"),
 		Token:     s.readToken,
+		DryRun:    s.Bool("dry-run"),
 	}
 	if s.Bool("oidc") {
-		if options.Cert != "" || options.Key != "" || s.String("token") != "" {
-			return usageError("--oidc cannot be combined with --cert, --key or --token")
+		if options.Cert != "" || options.Key != "" || s.String("token-file") != "" {
+			return usageError("--oidc cannot be combined with --cert, --key-file or --token-file")
 		}
 		options.ShowDevice = func(device apilogin.DeviceLogin) {
 			s.progressf("To sign in, open %s\nand enter or confirm the code %s", device.URL, device.UserCode)
@@ -80,9 +85,19 @@ func login(ctx context.Context, s *session, _ []string) error {
 	if err != nil {
 		return err
 	}
-	s.progressf("logged in to %s, which has %s\n\nTry: %s status",
-		result.Name, english.Plural(result.Hosts, "host", ""), commandPrefix(result.Name, result.Current))
-	return nil
+
+	s.noteChange(result.Changed)
+	return s.print(result, func(w io.Writer) {
+		switch {
+		case !options.DryRun:
+			s.progressf("logged in to %s, which has %s\n\nTry: %s status",
+				result.Name, english.Plural(result.Hosts, "host", ""), commandPrefix(result.Name, result.Current))
+		case result.Changed:
+			fmt.Fprintf(w, "this would save the context %s in %s\n", result.Name, path)
+		default:
+			fmt.Fprintf(w, "context %s is up to date\n", result.Name)
+		}
+	})
 }
 
 // commandPrefix returns how to invoke pgctl for the named context.
@@ -108,13 +123,13 @@ func (s *session) trustCA(ctx context.Context, address string) (*x509.Certificat
 	})
 }
 
-// readToken reads the API token from the --token file, the terminal or standard input. It is never an
+// readToken reads the API token from --token-file, the terminal or standard input. It is never an
 // argument, because other users can read the command line.
 func (s *session) readToken() (string, error) {
-	if path := s.String("token"); path != "" {
+	if path := s.String("token-file"); path != "" {
 		text, err := os.ReadFile(path)
 		if err != nil {
-			return "", usageError("cannot read the token: %w", err).At("token")
+			return "", usageError("cannot read the token: %w", err).At("token-file")
 		}
 		return strings.TrimSpace(string(text)), nil
 	}

@@ -66,17 +66,36 @@ func Load(path, name string, mustExist bool) (Context, error) {
 		return chosen, nil
 	}
 	if !ok {
-		e := model.Errorf(model.CodeNotFound, "%s has no context %q", path, name).At("context")
-		names := slices.Sorted(maps.Keys(cfg.Contexts))
-		return chosen, e.WithHint("available contexts: %s", strings.Join(names, ", ")).Suggest(name, names)
+		return chosen, cfg.notFound(path, name)
 	}
+	return chosen.resolved(path), nil
+}
 
-	for _, file := range []*string{&chosen.CA, &chosen.Cert, &chosen.Key, &chosen.Token} {
+// resolved returns c with paths that no longer depend on that of the configuration file.
+func (c Context) resolved(path string) Context {
+	for _, file := range []*string{&c.CA, &c.Cert, &c.Key, &c.Token} {
 		if *file != "" && !filepath.IsAbs(*file) {
 			*file = filepath.Join(filepath.Dir(path), *file)
 		}
 	}
-	return chosen, nil
+	return c
+}
+
+// Read returns the configuration, which is empty if the file is missing. It returns CodeInvalid if the file is
+// unreadable or malformed.
+func Read(path string) (Config, error) {
+	_, cfg, err := readOptional(path)
+	return cfg, err
+}
+
+// Names returns the names of the contexts in alphabetical order.
+func (c Config) Names() []string { return slices.Sorted(maps.Keys(c.Contexts)) }
+
+func (c Config) isEmpty() bool { return c.Current == "" && len(c.Contexts) == 0 }
+
+func (c Config) notFound(path, name string) error {
+	return model.Errorf(model.CodeNotFound, "%s has no context %q", path, name).At("context").
+		WithHint("available contexts: %s", cmp.Or(strings.Join(c.Names(), ", "), "none")).Suggest(name, c.Names())
 }
 
 // ResolveName returns name if it is not empty, and otherwise the name of the current context, if any. It returns
@@ -117,7 +136,7 @@ func Add(path, name string, added Context) (current bool, err error) {
 		return cfg.Current == name, nil
 	}
 
-	if cfg.Current == "" && len(cfg.Contexts) == 0 {
+	if cfg.isEmpty() {
 		text = append([]byte(fmt.Sprintf("current = %q\n", name)), text...)
 		cfg.Current = name
 	}
@@ -155,7 +174,7 @@ func Rename(path, from, to string) error {
 		return err
 	}
 
-	header := regexp.MustCompile(`^\s*\[contexts\.["']?` + regexp.QuoteMeta(from) + `["']?\]`)
+	header := headerOf(from)
 	files := strings.NewReplacer(`"`+from+"/", `"`+to+"/", `'`+from+"/", `'`+to+"/")
 	var next []byte
 	inside := false

@@ -26,6 +26,7 @@ type LoginOptions struct {
 	Address   string            // host:port of any daemon
 	CA        *x509.Certificate // trusted root; see TrustCA
 	UserAgent string
+	DryRun    bool // save nothing, and do not sign in at the identity provider
 
 	// Cert and Key are the paths of a client certificate. If both are empty, Token is called for an API token.
 	Cert, Key string
@@ -36,18 +37,43 @@ type LoginOptions struct {
 
 // LoginResult describes the context that Login saved.
 type LoginResult struct {
-	Name    string
-	Current bool // whether it is the default context
-	Hosts   int  // number of hosts in the installation
+	Name    string `json:"name"`
+	Current bool   `json:"current"` // whether it is the default context
+	Hosts   int    `json:"hosts"`   // number of hosts in the installation
+	Changed bool   `json:"-"`       // whether the context is new, or has another token or other addresses
 }
+
+// bareName matches the names that are both a bare TOML key and the name of a directory.
+var bareName = regexp.MustCompile(`^[a-zA-Z0-9_-]+$`)
 
 // Login verifies credentials against a daemon and saves them as a context that lists all Raft servers. Logging in
 // again replaces the token and the addresses. It returns CodeConflict if the name belongs to another CA or to a
-// context that was not created by a token login.
+// context with credentials that it cannot replace, and CodeInvalid if the name is malformed.
 func Login(ctx context.Context, opts LoginOptions) (LoginResult, error) {
 	opts.Name = cmp.Or(opts.Name, contextName(opts.CA.Subject.CommonName))
-	if err := opts.checkConflict(); err != nil {
+	if !bareName.MatchString(opts.Name) {
+		return LoginResult{}, model.Invalid("context", "may have only letters, digits, - and _")
+	}
+	cfg, err := Read(opts.Path)
+	if err != nil {
 		return LoginResult{}, err
+	}
+	if err := opts.checkConflict(cfg); err != nil {
+		return LoginResult{}, err
+	}
+
+	oldToken := opts.savedToken()
+	result := LoginResult{Name: opts.Name, Current: cfg.Current == opts.Name || cfg.isEmpty(), Changed: true}
+	if opts.DryRun && opts.ShowDevice != nil {
+		return result, nil
+	}
+	if opts.DryRun {
+		scratch, err := os.MkdirTemp("", "pgctl-login-")
+		if err != nil {
+			return LoginResult{}, err
+		}
+		defer os.RemoveAll(scratch)
+		opts.Path = filepath.Join(scratch, "config.toml")
 	}
 
 	added, hosts, err := opts.saveCredentials(ctx)
@@ -61,25 +87,38 @@ func Login(ctx context.Context, opts LoginOptions) (LoginResult, error) {
 		}
 	}
 
-	current, err := Add(opts.Path, opts.Name, added)
-	if err != nil {
+	if _, err := Add(opts.Path, opts.Name, added); err != nil {
 		return LoginResult{}, err
 	}
 	if err := SetAddresses(opts.Path, opts.Name, added.Addresses); err != nil {
 		return LoginResult{}, err
 	}
-	return LoginResult{Name: opts.Name, Current: current, Hosts: len(hosts)}, nil
+
+	result.Hosts = len(hosts)
+	result.Changed = opts.savedToken() != oldToken || !slices.Equal(added.Addresses, cfg.Contexts[opts.Name].Addresses)
+	return result, nil
 }
 
 func (o LoginOptions) dir() string             { return filepath.Join(filepath.Dir(o.Path), o.Name) }
 func (o LoginOptions) file(name string) string { return filepath.Join(o.dir(), name) }
 
-func (o LoginOptions) checkConflict() error {
-	_, cfg, err := readOptional(o.Path)
-	if err != nil {
-		return err
+func (o LoginOptions) savedToken() string {
+	text, _ := os.ReadFile(o.file("token")) // there may be none
+	return string(text)
+}
+
+// repeats reports whether old comes from a login like this one: with any token, or with the same certificate.
+func (o LoginOptions) repeats(old Context) bool {
+	if o.Cert == "" {
+		return old.Token == o.Name+"/token"
 	}
-	if old, exists := cfg.Contexts[o.Name]; exists && old.Token != o.Name+"/token" {
+	cert, certErr := filepath.Abs(o.Cert)
+	key, keyErr := filepath.Abs(o.Key)
+	return certErr == nil && keyErr == nil && old.Cert == cert && old.Key == key
+}
+
+func (o LoginOptions) checkConflict(cfg Config) error {
+	if old, exists := cfg.Contexts[o.Name]; exists && !o.repeats(old) {
 		return model.Errorf(model.CodeConflict, "%s already has a context %s", o.Path, o.Name).
 			WithHint("choose another name with --context")
 	}

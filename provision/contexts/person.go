@@ -109,10 +109,26 @@ func PersonalToken(cfg client.Config) func(context.Context) (string, error) {
 	}
 }
 
+// StoredToken is like the source that PersonalToken returns for a token file, but never renews the token. It is for a
+// process that may end at any moment, and would lose the new refresh token.
+func StoredToken(path string) func(context.Context) (string, error) {
+	return func(context.Context) (string, error) {
+		grant, err := readGrant(path)
+		return grant.Token, err
+	}
+}
+
+func readGrant(tokenPath string) (grant login.Grant, err error) {
+	if text, err := os.ReadFile(tokenPath + grantSuffix); err != nil || json.Unmarshal(text, &grant) != nil {
+		return login.Grant{}, model.Errorf(model.CodeUnauthorized, "cannot read %s", tokenPath+grantSuffix)
+	}
+	return grant, nil
+}
+
 func currentToken(ctx context.Context, anonymous client.Config, path string) (string, error) {
-	var grant login.Grant
-	if text, err := os.ReadFile(path + grantSuffix); err != nil || json.Unmarshal(text, &grant) != nil {
-		return "", model.Errorf(model.CodeUnauthorized, "cannot read %s", path+grantSuffix)
+	grant, err := readGrant(path)
+	if err != nil {
+		return "", err
 	}
 	if grant.RefreshToken == "" || time.Until(grant.Expires) > renewBefore {
 		return grant.Token, nil

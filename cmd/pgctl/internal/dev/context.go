@@ -80,5 +80,6 @@ func canOverwrite(path string) bool {
 		return errors.Is(err, fs.ErrNotExist)
 	}
 	cfg, err := contexts.Parse(path, text)
-	return err == nil && bytes.HasPrefix(text, []byte(generatedHeader)) && len(cfg.Contexts) <= 1
+	delete(cfg.Contexts, contextName) // the user may have deleted it, and kept another
+	return err == nil && bytes.HasPrefix(text, []byte(generatedHeader)) && len(cfg.Contexts) == 0
 }

@@ -322,6 +322,17 @@ func TestInstallContextKeepsUserConfig(t *testing.T) {
 	if found, err := other.InstallContext(); err != nil || found {
 		t.Errorf("a configuration with a user's context was overwritten: %v, %v", found, err)
 	}
+
+	edit, err := contexts.PlanDelete(path, contextName)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := edit.Apply(); err != nil {
+		t.Fatal(err)
+	}
+	if found, err := other.InstallContext(); err != nil || found {
+		t.Errorf("a configuration with only a user's context was overwritten: %v, %v", found, err)
+	}
 }
 
 func TestCopyLines(t *testing.T) {
