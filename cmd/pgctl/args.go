@@ -3,176 +3,241 @@ package main
 import (
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/pgctl/pgctl/internal/redact"
 	"github.com/pgctl/pgctl/model"
 )
 
-// reorderArgs moves options before positional arguments, the only order that urfave/cli accepts. It rejects
-// unknown commands and options and suggests the closest match.
-func reorderArgs(app *cli.App, args []string) ([]string, error) {
-	if len(args) > 2 && args[1] == "help" && !strings.HasPrefix(args[2], "-") {
-		args = slices.Concat(args[:1], args[2:], []string{"--help"})
+// line is a command line, or the beginning of one.
+type line struct {
+	root      *command
+	command   *command // a group, or root, as long as the verb is missing
+	path      []string // the names that lead to command
+	options   []option
+	arguments []string
+	help      bool // the command is to be described, not run
+
+	awaited string // the option, as typed, whose value comes next
+	literal bool   // -- has ended the options
+}
+
+// option is a flag on a command line, under its long name.
+type option struct{ name, value string }
+
+// parseLine parses the words that follow "pgctl". Options may stand anywhere after their command, and those of the
+// client also before it. It fails with a usage error that repeats no value or argument, since one may be a secret.
+func parseLine(tree []*command, words []string) (line, error) {
+	l, err := parseBeginning(tree, words)
+	if err != nil || l.help {
+		return l, err
 	}
-	if slices.Contains(args, "--generate-bash-completion") {
-		return args, nil
+	if l.awaited != "" {
+		return l, l.missingValue()
 	}
 
-	a := argParser{commands: app.Commands, flags: app.Flags, name: app.Name}
-	rest := args[1:]
-	for len(rest) > 0 {
-		word := rest[0]
-		rest = rest[1:]
+	for _, o := range l.options {
+		if l.flag(o.name) == nil { // it came before the command
+			return l, l.unknownOption("--" + o.name)
+		}
+		// An unset variable must not select all teams, any instance, the latest time or another installation.
+		if o.value == "" && !l.isForPrograms() {
+			return l, usageError("option --%s is empty", o.name).WithHint("give it a value, or leave it out")
+		}
+	}
+	return l, nil
+}
 
+// parseBeginning is like parseLine for a line that is still being typed.
+func parseBeginning(tree []*command, words []string) (line, error) {
+	root := rootCommand(tree)
+	l := line{root: root, command: root}
+
+	for n, word := range words {
 		var err error
-		switch {
+		switch rest := words[n+1:]; {
+		case l.awaited != "":
+			err = l.addValue(word)
+		case l.literal || !isOption(word):
+			err = l.addWord(word, rest)
 		case word == "--":
-			a.arguments = append(a.arguments, "--")
-			a.arguments = append(a.arguments, rest...)
-			rest = nil
-		case len(word) > 1 && word[0] == '-':
-			rest, err = a.option(word, rest)
+			l.endOptions()
+		case word == "--version" && l.command == root:
+			err = l.addWord("version", rest)
 		default:
-			err = a.argument(word)
+			err = l.addOption(word, rest)
 		}
 		if err != nil {
-			return nil, err
+			return l, err
 		}
 	}
-
-	return slices.Concat(args[:1], a.path, a.options, a.arguments), nil
+	return l, nil
 }
 
-const applyHint = "write the change into the manifest, and run pgctl apply -f FILE"
+func isOption(word string) bool { return len(word) > 1 && word[0] == '-' }
 
-// commandHints answers commands that users know from patronictl and kubectl.
-var commandHints = map[string]string{
-	"pgctl create":      applyHint,
-	"pgctl scale":       applyHint,
-	"pgctl edit":        applyHint,
-	"pgctl edit-config": applyHint,
-	"pgctl show-config": "use pgctl show NAME --manifest",
-	"pgctl topology":    "use pgctl show NAME",
-	"pgctl query":       "use pgctl psql NAME -- -c SQL",
-	"pgctl clone":       "use pgctl restore NAME --as NEW",
-}
-
-// optionHints answers an unknown option, by command.
-var optionHints = map[string]string{
-	"pgctl psql":       "put the arguments for psql after --, as in pgctl psql shop -- -c 'select 1'",
-	"pgctl switchover": "--to INSTANCE names the new primary; see pgctl switchover --help",
-	"pgctl failover":   "--to INSTANCE names the new primary; see pgctl failover --help",
-}
-
-// argParser holds the part of a command line parsed so far.
-type argParser struct {
-	name      string         // current command, such as "pgctl host"
-	commands  []*cli.Command // its subcommands
-	optional  bool           // it takes arguments instead of a subcommand, too
-	flags     []cli.Flag     // its flags
-	path      []string
-	options   []string
-	arguments []string
-}
-
-// option consumes the option word and its value, and returns the remaining words.
-func (a *argParser) option(word string, rest []string) ([]string, error) {
-	name, _, hasValue := strings.Cut(strings.TrimLeft(word, "-"), "=")
-	if name == "help" || name == "h" {
-		a.options = append(a.options, word)
-		return rest, nil
+func (l *line) endOptions() {
+	l.literal = true
+	if l.command.passesOn() && len(l.arguments) > 0 {
+		l.arguments = append(l.arguments, "--")
 	}
-
-	var names []string
-	for _, flag := range a.flags {
-		if !slices.Contains(flag.Names(), name) {
-			names = append(names, flag.Names()...)
-			continue
-		}
-
-		a.options = append(a.options, word)
-		if _, isBool := flag.(*cli.BoolFlag); isBool || hasValue {
-			return rest, nil
-		}
-		if len(rest) == 0 {
-			return nil, usageError("option %s requires a value", word).
-				WithHint("%s", strings.Replace(flag.String(), "\t", ": ", 1))
-		}
-		a.options = append(a.options, rest[0])
-		return rest[1:], nil
-	}
-
-	e := usageError("unknown option %s for %s", word, a.name).WithHint("see %s --help", a.name)
-	if near := model.Nearest(name, names); len(name) > 1 && len(near) > 1 { // any two letters are near
-		_ = e.WithHint("did you mean --%s?", near)
-	} else if hint := optionHints[a.name]; hint != "" {
-		_ = e.WithHint("%s", hint)
-	}
-	return nil, e
 }
 
-// argument consumes a subcommand name or a positional argument.
-func (a *argParser) argument(word string) error {
-	if len(a.commands) == 0 {
-		a.arguments = append(a.arguments, word)
+// addWord adds the name of a command, or an argument.
+func (l *line) addWord(word string, rest []string) error {
+	l.resolveHelp()
+	if !l.command.isGroup() {
+		l.arguments = append(l.arguments, word)
 		return nil
 	}
 
-	var names []string
-	for _, c := range a.commands {
-		if c.HasName(word) {
-			a.path = append(a.path, word)
-			a.name += " " + word
-			a.commands = c.Subcommands
-			a.flags = c.Flags
-			a.optional = c.ArgsUsage != ""
-			return nil
-		}
-		names = append(names, c.Name)
+	next := l.command.subcommand(word)
+	if next == nil {
+		return l.unknownCommand(word, rest)
 	}
-
-	if a.optional {
-		a.commands = nil
-		return a.argument(word)
-	}
-
-	e := usageError("unknown command %q for %s", word, a.name).WithHint("see %s --help", a.name)
-	if len(a.path) == 0 {
-		_ = e.WithHint("see pgctl help --all")
-	}
-	if near := model.Nearest(word, names); near != "" {
-		_ = e.WithHint("did you mean %s %s?", a.name, near)
-	} else if hint := commandHints[a.name+" "+word]; hint != "" {
-		_ = e.WithHint("%s", hint)
-	}
-	return e
+	l.command = next
+	l.path = append(l.path, word)
+	return nil
 }
 
-// checkArguments validates the arguments against the command's ArgsUsage, such as "NAME [INSTANCE]". Names in brackets
-// are optional, "..." and "[--" allow any number of arguments, and an option ends the list.
-func checkArguments(c *cli.Context) error {
-	args := c.Args().Slice()
-	names := strings.Fields(c.Command.ArgsUsage)
-	unlimited := strings.Contains(c.Command.ArgsUsage, "...") || slices.Contains(names, "[--")
-	if end := slices.IndexFunc(names, func(name string) bool { return name[0] == '-' || name == "[--" }); end >= 0 {
-		names = names[:end]
+// resolveHelp turns "pgctl help" into "pgctl --help", which a command can follow.
+func (l *line) resolveHelp() {
+	if slices.Equal(l.path, []string{"help"}) {
+		l.command = l.root
+		l.path = nil
+		l.help = true
 	}
+}
 
-	var e *model.Error
-	switch n := len(args); {
-	case n < len(names) && !isOptional(names[n]):
-		e = usageError("missing argument %s", names[n])
-	case n > len(names) && !unlimited:
-		e = usageError("unexpected argument %q", redact.Text(args[len(names)]))
-	case slices.Contains(args, ""):
-		e = usageError("empty argument")
+func (l *line) addOption(word string, rest []string) error {
+	typed, value, hasValue := strings.Cut(word, "=")
+	flag := l.flag(typed)
+
+	switch {
+	case flag == nil:
+		return l.unknownOption(typed)
+	case flag == cli.HelpFlag:
+		l.help = true
+		return nil
+	case takesValue(flag) && !hasValue:
+		l.awaited = typed
+		return nil
+	case takesValue(flag):
+	case hasValue:
+		if _, err := strconv.ParseBool(value); err != nil {
+			return usageError("option %s is either true or false", typed)
+		}
+	case len(rest) > 0 && (rest[0] == "true" || rest[0] == "false"):
+		return usageError("option %s takes no separate value", typed).WithHint("use %s=%s", typed, rest[0])
 	default:
+		value = "true"
+	}
+
+	l.options = append(l.options, option{flag.Names()[0], value})
+	return nil
+}
+
+func (l *line) addValue(word string) error {
+	// In --team $UNSET --dry-run, the second option must not be lost.
+	if typed, _, _ := strings.Cut(word, "="); isOption(word) && l.flag(typed) != nil {
+		return l.missingValue()
+	}
+
+	l.options = append(l.options, option{l.flag(l.awaited).Names()[0], word})
+	l.awaited = ""
+	return nil
+}
+
+func (l *line) missingValue() error {
+	syntax, meaning := describeFlag(l.flag(l.awaited))
+	return usageError("option %s requires a value", l.awaited).WithHint("%s: %s", syntax, meaning)
+}
+
+// flags returns the flags that may come next.
+func (l *line) flags() []cli.Flag {
+	if l.command.isGroup() {
+		return append(clientFlags(), cli.HelpFlag)
+	}
+	return append(l.command.allFlags(), cli.HelpFlag)
+}
+
+// flag finds one of flags by any of its names, with or without dashes, or returns nil.
+func (l *line) flag(name string) cli.Flag {
+	for _, flag := range l.flags() {
+		if slices.Contains(flag.Names(), strings.TrimLeft(name, "-")) {
+			return flag
+		}
+	}
+	return nil
+}
+
+func takesValue(flag cli.Flag) bool { return flag.(cli.DocGenerationFlag).TakesValue() }
+
+func (l *line) isForPrograms() bool {
+	return l.command.Hidden || (len(l.path) > 0 && l.root.subcommand(l.path[0]).Hidden)
+}
+
+// name returns the full name of the command, such as "pgctl host drain".
+func (l *line) name() string { return fullName(l.path) }
+
+func fullName(path []string) string { return strings.TrimSpace("pgctl " + strings.Join(path, " ")) }
+
+// canonical returns the words in the only order that urfave/cli accepts.
+func (l *line) canonical() []string {
+	words := slices.Clone(l.path)
+	for _, o := range l.options {
+		words = append(words, "--"+o.name+"="+o.value)
+	}
+	return slices.Concat(words, []string{"--"}, l.arguments)
+}
+
+// checkArguments is like command.checkArguments, with a hint.
+func (l *line) checkArguments() error {
+	err := l.command.checkArguments(l.arguments)
+	if err == nil {
 		return nil
 	}
-	return e.WithHint("usage: %s %s", c.Command.HelpName, c.Command.ArgsUsage)
+
+	// In "pgctl list hosts", the argument belongs to the name of another command.
+	near, score := nearestCommands(l.root, nil, slices.Concat(l.path, l.arguments))
+	if score > scoreSame && !slices.Contains(near, l.name()) {
+		return model.AsError(err).WithHint("%s", didYouMean(near))
+	}
+	return model.AsError(err).WithHint("usage: %s", strings.TrimSpace(l.name()+" "+l.command.ArgsUsage))
+}
+
+// passesOn reports whether the words after -- are for another program. The command then gets the -- too.
+func (c *command) passesOn() bool { return strings.Contains(c.ArgsUsage, "[-- ") }
+
+// argumentNames returns the words of ArgsUsage that precede its first option.
+func (c *command) argumentNames() []string {
+	names := strings.Fields(c.ArgsUsage)
+	for n, name := range names {
+		if isOption(strings.TrimPrefix(name, "[")) {
+			return names[:n]
+		}
+	}
+	return names
+}
+
+// checkArguments returns a usage error unless args fit ArgsUsage. Names in brackets are optional, wherever they stand.
+// "..." and "[-- " allow any number of arguments.
+func (c *command) checkArguments(args []string) error {
+	names := c.argumentNames()
+	required := slices.DeleteFunc(slices.Clone(names), isOptional)
+	unlimited := strings.Contains(c.ArgsUsage, "...") || c.passesOn()
+
+	switch {
+	case len(args) < len(required):
+		return usageError("missing argument %s", required[len(args)])
+	case len(args) > len(names) && !unlimited:
+		return usageError("too many arguments")
+	case slices.Contains(args, "") && !c.Hidden:
+		return usageError("empty argument")
+	}
+	return nil
 }
 
 // isOptional reports whether all of name is in brackets, unlike [USER@]ADDRESS.

@@ -79,6 +79,43 @@ func (c *command) allFlags() []cli.Flag {
 	return slices.Concat(c.Flags, implied)
 }
 
+func (c *command) isGroup() bool { return len(c.Subcommands) > 0 }
+
+// subcommand returns nil if there is none of that name.
+func (c *command) subcommand(name string) *command {
+	for _, sub := range c.Subcommands {
+		if sub.Name == name {
+			return sub
+		}
+	}
+	return nil
+}
+
+func (c *command) visible() []*command {
+	return slices.DeleteFunc(slices.Clone(c.Subcommands), func(sub *command) bool { return sub.Hidden })
+}
+
+// descendant is a command with the names that lead to it from one of its groups.
+type descendant struct {
+	*command
+	path []string
+}
+
+// descendants returns all visible commands below c, each group before its members.
+func (c *command) descendants() (all []descendant) {
+	for _, sub := range c.visible() {
+		all = append(all, descendant{sub, []string{sub.Name}})
+		for _, d := range sub.descendants() {
+			all = append(all, descendant{d.command, slices.Concat([]string{sub.Name}, d.path)})
+		}
+	}
+	return all
+}
+
+func (c *command) leaves() []descendant {
+	return slices.DeleteFunc(c.descendants(), descendant.isGroup)
+}
+
 func (c *command) prints(value any) bool {
 	return slices.ContainsFunc(c.Prints, func(zero any) bool { return reflect.TypeOf(zero) == reflect.TypeOf(value) })
 }
@@ -93,11 +130,6 @@ func buildAll(commands []*command) (built []*cli.Command) {
 func (c *command) build() *cli.Command {
 	built := &cli.Command{
 		Name:            c.Name,
-		ArgsUsage:       c.ArgsUsage,
-		Usage:           c.Usage,
-		Description:     c.Description,
-		Category:        c.Category,
-		Hidden:          c.Hidden,
 		Subcommands:     buildAll(c.Subcommands),
 		Flags:           c.allFlags(),
 		Action:          c.Action,
@@ -112,9 +144,6 @@ func (c *command) build() *cli.Command {
 }
 
 func (c *command) execute(invocation *cli.Context) error {
-	if err := checkArguments(invocation); err != nil {
-		return err
-	}
 	s, err := newSession(invocation, c)
 	if err != nil {
 		return err

@@ -23,7 +23,7 @@ import (
 )
 
 func main() {
-	os.Exit(restoreExitStatus(os.Args, run(newApp(), os.Args, os.Stderr)))
+	os.Exit(restoreExitStatus(os.Args, run(os.Args[1:])))
 }
 
 // Exit statuses; see exitHelp.
@@ -53,44 +53,43 @@ type exitError int
 
 func (e exitError) Error() string { return fmt.Sprintf("exit status %d", int(e)) }
 
-func newApp() *cli.App {
-	app := &cli.App{
-		Name:      "pgctl",
-		Usage:     "run highly available PostgreSQL clusters on plain servers",
-		UsageText: "pgctl [--context NAME] COMMAND [options] [arguments]",
-		Description: withExamples(
-			"Run pgctl COMMAND --help for details on a command, and pgctl help --all for more than the everyday ones.",
-			"pgctl dev demo                   # watch a failover on this machine",
-			"pgctl up -f hosts.yaml           # install pgctl on your hosts",
-			"pgctl apply -f shop.yaml         # create a cluster",
-			"pgctl status                     # check its health"),
-		Version:               version(),
-		HideVersion:           true,
-		HideHelpCommand:       true,
-		Flags:                 append(clientFlags(), cli.HelpFlag), // urfave/cli omits it if there is a command help
-		Commands:              buildAll(commands()),
-		CustomAppHelpTemplate: appHelpTemplate,
-		ExitErrHandler:        func(*cli.Context, error) {}, // run handles errors
-		OnUsageError:          onUsageError,
+// dispatch runs or describes the command that words name.
+func dispatch(ctx context.Context, words []string) error {
+	tree := commands()
+	l, err := parseLine(tree, words)
+	switch {
+	case err != nil:
+		return err
+	case l.help || l.command == l.root:
+		_, err := io.WriteString(os.Stdout, helpOf(l.command, l.path))
+		return err
+	case l.command.isGroup():
+		fmt.Fprintln(os.Stderr, helpOf(l.command, l.path))
+		return l.missingVerb()
 	}
-	app.Metadata = map[string]any{listedKey: everydayCommands(app.Commands)}
-	return app
+	if err := l.checkArguments(); err != nil {
+		return err
+	}
+
+	app := &cli.App{
+		Name:           l.root.Name,
+		Commands:       buildAll(tree),
+		HideHelp:       true,
+		ExitErrHandler: func(*cli.Context, error) {}, // run handles errors
+	}
+	return classify(app.RunContext(ctx, append([]string{app.Name}, l.canonical()...)))
 }
 
 func onUsageError(_ *cli.Context, err error, _ bool) error { return usageError("%w", err) }
 
 // run executes a command line, prints any error to stderr and returns the exit status.
-func run(app *cli.App, args []string, stderr io.Writer) int {
+func run(words []string) int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	stderr = untrusted.Terminal{Raw: stderr}
+	stderr := untrusted.Terminal{Raw: os.Stderr}
 
-	format := requestedFormat(args)
-	args, err := reorderArgs(app, args)
-	if err == nil {
-		err = classify(app.RunContext(ctx, args))
-	}
-
+	format := requestedFormat(words)
+	err := dispatch(ctx, words)
 	if err == nil {
 		return 0
 	}

@@ -67,16 +67,13 @@ func (p *page) row(cells ...string) {
 func code(text string) string { return "`" + text + "`" }
 
 func writeCLI(p *page) {
-	app := newApp()
-	p.printf("# Command line\n\n`pgctl --help` lists the commands in bold.\n")
+	root := rootCommand(commands())
+	p.printf("# Command line\n\nDaily verbs are on top. All other commands are a noun and a verb.\n")
 	p.table("Task", "Commands")
 	var categories []string
 	links := map[string][]string{}
-	for _, c := range app.VisibleCommands() {
+	for _, c := range root.visible() {
 		link := fmt.Sprintf("[%s](#pgctl-%[1]s)", c.Name)
-		if slices.Contains(everyday, c.Name) {
-			link = "**" + link + "**"
-		}
 		categories = append(categories, c.Category)
 		links[c.Category] = append(links[c.Category], link)
 	}
@@ -92,28 +89,20 @@ func writeCLI(p *page) {
 		status, meaning, _ := strings.Cut(strings.TrimSpace(line), " ")
 		p.row(status, strings.TrimSpace(meaning))
 	}
-	for _, c := range app.VisibleCommands() {
-		p.command("##", "pgctl", c)
+	for _, d := range root.descendants() {
+		p.command(d)
 	}
 }
 
-func (p *page) command(level, parent string, c *cli.Command) {
-	name := parent + " " + c.Name
+func (p *page) command(c descendant) {
+	name := fullName(c.path)
+	level := strings.Repeat("#", len(c.path)+1)
 	p.printf("\n%s %s\n\n%s%s.\n", level, name, strings.ToUpper(c.Usage[:1]), c.Usage[1:])
 	if c.ArgsUsage != "" || c.Description != "" {
 		p.printf("\n```text\n%s\n```\n", strings.TrimSpace(strings.TrimSpace(name+" "+c.ArgsUsage)+"\n\n"+c.Description))
 	}
-	isClientFlag := func(f cli.Flag) bool {
-		return slices.ContainsFunc(clientFlags(), func(other cli.Flag) bool { return f.String() == other.String() })
-	}
-	own := slices.DeleteFunc(c.VisibleFlags(), isClientFlag)
-	if len(c.VisibleFlags())-len(own) < len(clientFlags()) { // it takes only some of them
-		own = c.VisibleFlags()
-	}
+	own, _ := c.documentedFlags()
 	p.flags(own)
-	for _, sub := range c.VisibleCommands() {
-		p.command("###", name, sub)
-	}
 }
 
 func (p *page) flags(flags []cli.Flag) {
@@ -121,19 +110,14 @@ func (p *page) flags(flags []cli.Flag) {
 		p.table("Option", "Meaning")
 	}
 	for _, f := range flags {
-		names, usage, _ := strings.Cut(f.String(), "\t")
-		names, _, repeatable := strings.Cut(names, " [ ")
-		usage = strings.Replace(usage, " (default: false)", "", 1)
-		if repeatable {
-			usage += " (repeatable)"
-		}
-		p.row(code(names), usage)
+		syntax, meaning := describeFlag(f)
+		p.row(code(syntax), meaning)
 	}
 }
 
 func writeManifest(p *page) {
 	p.printf("# Manifest fields\n\n[Manifests](../guides/manifest.md) explains how they work together. " +
-		"`pgctl schema` prints the same for editors.\n")
+		"`pgctl manifest schema` prints the same for editors.\n")
 	for _, part := range []struct {
 		title, text      string
 		ignored, refused bool

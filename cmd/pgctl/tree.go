@@ -23,7 +23,20 @@ func commands() []*command {
 		category("On this machine",
 			contextGroup(), devGroup(), versionCommand(), completionCommand(), helpCommand()),
 		hidden(daemonCommand(), guardCommand(), vipGuardGroup(), walCommand(), jobCommand(), manCommand()),
+		hidden(completeCommand()),
 	)
+}
+
+// rootCommand returns pgctl itself, as the group of all commands.
+func rootCommand(tree []*command) *command {
+	root := group("pgctl", "run highly available PostgreSQL clusters on plain servers", tree...)
+	root.Description = withExamples(
+		"pgctl COMMAND --help describes a command, and pgctl help --all lists those of all groups.",
+		"pgctl dev demo             # watch a failover on this machine",
+		"pgctl up -f hosts.yaml     # install pgctl on your hosts",
+		"pgctl apply -f shop.yaml   # create a cluster",
+		"pgctl status               # check its health")
+	return root
 }
 
 func category(name string, commands ...*command) []*command {
@@ -89,5 +102,6 @@ func systemGroup() *command {
 }
 
 func contextGroup() *command {
-	return group("context", "log in to an installation, or switch to another", loginCommand())
+	return group("context", "log in to an installation, or switch to another",
+		loginCommand(), contextListCommand(), contextUseCommand(), contextDeleteCommand())
 }

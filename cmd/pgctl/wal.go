@@ -66,10 +66,6 @@ func openArchive(c *cli.Context, dir string) archive.Store {
 }
 
 func pushWAL(c *cli.Context) error {
-	if err := checkArguments(c); err != nil {
-		return err
-	}
-
 	var store archive.Store
 	if c.IsSet("to") {
 		store = openArchive(c, c.String("to"))
@@ -84,17 +80,14 @@ func pushWAL(c *cli.Context) error {
 }
 
 func getWAL(c *cli.Context) error {
-	err := checkArguments(c)
-	if err != nil {
-		return err
-	}
-
 	name := c.Args().Get(0)
 	path := c.Args().Get(1)
 	store := openArchive(c, c.String("from"))
 	permit := c.String("permit")
 	errorFile := c.String("follow")
 	timeline := model.Timeline(c.Uint("timeline"))
+
+	var err error
 	switch {
 	case permit != "":
 		err = wal.GetForStandby(c.Context, store, permit, name, path)

@@ -126,7 +126,7 @@ func TestAgentHost(t *testing.T) {
 		}
 	}
 	eventually(t, "the agent serves status", func() (bool, string) {
-		out, err := runCLI("", "status", "edge", "--context", "", "--address", "127.0.0.4:7432")
+		out, err := runCLI("", "status", "edge", "--address", "127.0.0.4:7432")
 		return err == nil, out
 	})
 	for _, lost := range []string{"dev-2", "dev-1"} {

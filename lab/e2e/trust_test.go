@@ -43,7 +43,7 @@ func TestForeignCA(t *testing.T) {
 	waitHealthy(t, "trust", 2)
 	undo()
 	eventually(t, "dev-4 has caught up", func() (bool, string) {
-		out, err := runCLI("", "list", "--context", "", "--address", "127.0.0.4:7432")
+		out, err := runCLI("", "list", "--address", "127.0.0.4:7432")
 		return err == nil && strings.Contains(out, "trust"), out
 	})
 	checkNoDataLoss(t, w)
@@ -66,7 +66,7 @@ func TestExpiredCertificate(t *testing.T) {
 	})
 	eventually(t, "dev-4 is accepted again", func() (bool, string) {
 		// This asks a server.
-		out, err := runCLI("", "host", "rebalance", "--dry-run", "--context", "", "--address", "127.0.0.4:7432")
+		out, err := runCLI("", "host", "rebalance", "--dry-run", "--address", "127.0.0.4:7432")
 		return err == nil, out
 	})
 }

@@ -1,12 +1,22 @@
 # bash completion for pgctl: source <(pgctl completion bash)
+# The typed line is only ever input to pgctl. See completeCommand in cmd/pgctl/completion.go for the answer.
 _pgctl() {
-    local current="${COMP_WORDS[COMP_CWORD]}" words
+    local line=${COMP_LINE:0:COMP_POINT} paths candidate
+    # Readline replaces only $2, which begins after a colon.
+    local word=${line##*[ =]}
+    local kept=${word%"$2"}
+
     COMPREPLY=()
-    [ "${COMP_WORDS[COMP_CWORD-1]}" = -f ] && { COMPREPLY=($(compgen -f -- "$current")); return; }
-    case $current in
-    -*) words=$("${COMP_WORDS[@]:0:COMP_CWORD}" "$current" --generate-bash-completion 2>/dev/null) ;;
-    *) words=$("${COMP_WORDS[@]:0:COMP_CWORD}" --generate-bash-completion 2>/dev/null) ;;
+    {
+        read -r paths
+        while IFS=$'\t' read -r candidate _; do
+            COMPREPLY+=("${candidate#"$kept"}")
+        done
+    } < <(printf %s "$line" | command "${1/#\~/$HOME}" __complete 2>/dev/null)
+
+    case $paths in
+    files) compopt -o default ;;
+    dirs) compopt -o dirnames ;;
     esac
-    COMPREPLY=($(compgen -W "$words" -- "$current"))
 }
-complete -o bashdefault -o default -F _pgctl pgctl
+complete -F _pgctl pgctl

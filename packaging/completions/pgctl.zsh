@@ -1,17 +1,26 @@
 #compdef pgctl
-# zsh completion for pgctl: source <(pgctl completion zsh)
+# zsh completion for pgctl, after compinit: source <(pgctl completion zsh)
+# The typed line is only ever input to pgctl. See completeCommand in cmd/pgctl/completion.go for the answer.
 _pgctl() {
-    local -a words_found
-    local current=${words[CURRENT]}
-    if [[ ${words[CURRENT-1]} == -f ]]; then
-        _files
-        return
-    fi
-    if [[ $current == -* ]]; then
-        words_found=("${(@f)$(${words[1,CURRENT-1]} $current --generate-bash-completion 2>/dev/null)}")
-    else
-        words_found=("${(@f)$(${words[1,CURRENT-1]} --generate-bash-completion 2>/dev/null)}")
-    fi
-    compadd -- ${words_found%%:*}
+    local program=${${(Q)words[1]}/#\~/$HOME} line="${words[1,CURRENT-1]} $QIPREFIX$PREFIX" ret=1
+    local -a answer candidates
+    answer=(${(f)"$(print -rn -- "$line" | command $program __complete 2>/dev/null)"})
+
+    candidates=(${answer[2,-1]//:/\\:})
+    candidates=(${candidates/$'\t'/:})
+    compset -P '*='
+    _describe pgctl candidates && ret=0
+
+    case $answer[1] in
+    files) _files && ret=0 ;;
+    dirs) _files -/ && ret=0 ;;
+    esac
+    return ret
 }
-compdef _pgctl pgctl
+
+# Loaded from fpath, this file is the body of the function, and must complete at once.
+if [[ $funcstack[1] == _pgctl ]]; then
+    _pgctl
+else
+    compdef _pgctl pgctl
+fi
