@@ -4,6 +4,8 @@ import (
 	"regexp"
 	"strings"
 	"time"
+
+	"github.com/pgctl/pgctl/model"
 )
 
 // ManyRows is how many rows of one table a transaction must delete or update to count as destructive.
@@ -56,8 +58,8 @@ type ChangeSession struct {
 // DataChanges is the response of GET /v1/clusters/{name}/changes.
 type DataChanges struct {
 	Meta
-	Changes []DataChange `json:"changes"`        // newest first
-	More    bool         `json:"more,omitempty"` // the list ends at its limit, or omits the smallest of very many
+	Changes []DataChange `json:"changes" output:"items"` // newest first
+	More    bool         `json:"more,omitempty"`         // the list ends at its limit, or omits the smallest of very many
 	// Begins is the end of the oldest backup, if that is later than the requested time. Nothing earlier is listed.
 	Begins time.Time `json:"begins,omitzero"`
 	// Unread is the number of bytes of WAL that have yet to be read, or 1 if that is unknown. Repeat the request until it
@@ -77,18 +79,59 @@ func (c DataChange) Describe() string {
 	return c.Object
 }
 
+// DataObject is a database, or a table in it.
+type DataObject struct {
+	Database string
+	Table    string // as in SQL; empty for the whole database
+}
+
+// affected returns the smallest object that can be restored and has what c has destroyed.
+func (c DataChange) affected() DataObject {
+	if c.Kind == DropSchema {
+		return DataObject{Database: c.Database}
+	}
+	return DataObject{Database: c.Database, Table: c.Object}
+}
+
+// Affected returns what must be restored to undo a transaction, given the list of its changes: its only table, or else
+// its database. Tables that were restored one by one could not get their foreign keys to each other.
+//
+// For an empty list it fails with model.CodeNotFound, or with model.CodeUnavailable if some WAL cannot be read. It fails
+// with model.CodeRefused if the name of the database is unknown.
+func (l DataChanges) Affected(cluster, id string) (DataObject, error) {
+	switch {
+	case len(l.Changes) == 0 && len(l.Problems) > 0:
+		return DataObject{}, model.Errorf(model.CodeUnavailable, "failed to look up change %s: %s", id, l.Problems[0]).
+			WithHint("name what to bring back with --database and --table")
+	case len(l.Changes) == 0:
+		return DataObject{}, model.Errorf(model.CodeNotFound, "the recovery window of %s has no change %s", cluster, id).
+			WithHint("see pgctl undo %s", cluster)
+	}
+
+	object := l.Changes[0].affected()
+	if object.Database == "" {
+		return DataObject{}, model.Errorf(model.CodeRefused, "the database of change %s is unknown", id).
+			WithHint("name it with --database, or run %s", l.Changes[0].UndoCommand(cluster))
+	}
+	for _, c := range l.Changes {
+		if c.affected() != object {
+			return DataObject{Database: object.Database}, nil
+		}
+	}
+	return object, nil
+}
+
 var plainWord = regexp.MustCompile(`^[-\w@/.]+$`)
 
 // UndoCommand returns the command that brings back what c has destroyed in a cluster.
 func (c DataChange) UndoCommand(cluster string) string {
-	words := []string{"pgctl", "restore", cluster, "--before", c.ID}
+	object := c.affected()
+	words := []string{"pgctl", "undo", cluster, c.ID, "--database", object.Database}
 	switch {
-	case c.Database == "":
-		words = append(words, "--as", cluster+"-before")
-	case c.Object != "" && c.Kind != DropSchema:
-		words = append(words, "--database", c.Database, "--table", c.Object)
-	default:
-		words = append(words, "--database", c.Database)
+	case object.Database == "":
+		words = []string{"pgctl", "clone", cluster, cluster + "-before", "--before", c.ID}
+	case object.Table != "":
+		words = append(words, "--table", object.Table)
 	}
 
 	for i, word := range words {

@@ -6,6 +6,7 @@ import (
 	"net/url"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
 )
 
 // EarlierSeries returns the earlier series of backups of all clusters, including purged ones, ordered by name and team.
@@ -28,7 +29,17 @@ func (c *Client) PruneBackups(ctx context.Context, name string, in api.PruneRequ
 // Changes returns the destructive commits of a cluster once all its WAL has been read, and meanwhile calls left with
 // the bytes that remain. since and table may be empty.
 func (c *Client) Changes(ctx context.Context, name, since, table string, left func(int64)) (api.DataChanges, error) {
-	query := url.Values{"since": {since}, "table": {table}}
+	return c.readChanges(ctx, name, url.Values{"since": {since}, "table": {table}}, left)
+}
+
+// ChangesByID is like Changes for one transaction, anywhere in the recovery window.
+func (c *Client) ChangesByID(ctx context.Context, name, id string, left func(int64)) (api.DataChanges, error) {
+	return c.readChanges(ctx, name, url.Values{"id": {id}}, left)
+}
+
+func (c *Client) readChanges(
+	ctx context.Context, name string, query url.Values, left func(int64),
+) (api.DataChanges, error) {
 	for {
 		out, err := get[api.DataChanges](ctx, c, clusterPath(name, "/changes"), query)
 		if err != nil || out.Unread == 0 {
@@ -38,6 +49,22 @@ func (c *Client) Changes(ctx context.Context, name, since, table string, left fu
 			left(out.Unread)
 		}
 	}
+}
+
+// RestoreObject plans or starts copying a database or table from the backups into the running cluster. It fails with
+// model.CodeInvalid without a database, so that unlike [Client.Restore] it can never replace the cluster's data.
+func (c *Client) RestoreObject(
+	ctx context.Context, name string, object api.DataObject, target api.RecoveryTarget, dryRun bool,
+) (api.RestorePlan, error) {
+	if object.Database == "" {
+		return api.RestorePlan{}, model.Invalid("database", "is required")
+	}
+	return c.Restore(ctx, name, api.RestoreRequest{
+		RecoveryTarget: target,
+		Database:       object.Database,
+		Table:          object.Table,
+		DryRun:         dryRun,
+	})
 }
 
 // AcceptRepository makes what a host has at the location of a repository that repository.

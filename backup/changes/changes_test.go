@@ -247,6 +247,24 @@ func TestTrimmingKeepsDropsAndLargeChanges(t *testing.T) {
 	}
 }
 
+func TestChangeIsFoundByID(t *testing.T) {
+	s := startServer(t, pgtest.Versions(t)[0])
+	s.sql("create table a (); create table b (); create table c ();")
+	j := s.backUp("backup")
+	s.sql("drop table a, b;")
+	s.sql("drop table c;")
+	all := s.list(j)
+	if len(all) != 3 {
+		t.Fatalf("got %q", all)
+	}
+
+	j.ID = j.collect(t.Context()).Changes[1].ID
+	j.Backups = append(j.Backups, model.BaseBackup{ID: "later, and unreadable", End: s.flushed()})
+	if got := s.list(j); !slices.Equal(got, all[:2]) {
+		t.Errorf("got %q, want %q", got, all[:2])
+	}
+}
+
 func TestQuery(t *testing.T) {
 	change := api.DataChange{Kind: api.Truncate, Object: `sales."Orders"`, Parents: []string{"a.up"}}
 	change.Children = []string{"a.down"}

@@ -45,6 +45,16 @@ const (
 type Query struct {
 	Since time.Time `json:"since"`
 	Table string    `json:"table,omitempty"` // TABLE or SCHEMA.TABLE, as in api.DataChange.Object or without its quotes
+	// ID selects one transaction, as in api.DataChange.ID. Only the WAL between the two backups around it is read.
+	ID string `json:"id,omitempty"`
+}
+
+// reachesBefore reports whether q selects changes from before the end of a backup.
+func (q Query) reachesBefore(b model.BaseBackup) bool {
+	if commit, err := model.ParseChangeID(q.ID); err == nil {
+		return commit.LSN < b.End
+	}
+	return b.Finished.After(q.Since)
 }
 
 func (q Query) matches(c api.DataChange) bool {
@@ -52,7 +62,7 @@ func (q Query) matches(c api.DataChange) bool {
 		return strings.HasSuffix("."+object, "."+q.Table) ||
 			strings.HasSuffix("."+strings.ReplaceAll(object, `"`, ""), "."+q.Table)
 	}
-	if c.Time.Before(q.Since) {
+	if c.Time.Before(q.Since) || (q.ID != "" && c.ID != q.ID) {
 		return false
 	}
 	isAffected := c.Kind != api.DropSchema && isTable(c.Object)
@@ -106,11 +116,16 @@ func Run(ctx context.Context, request Request, report func(api.DataChanges)) err
 func (j *job) collect(ctx context.Context) api.DataChanges {
 	result := api.DataChanges{Changes: []api.DataChange{}}
 	until := cmp.Or(j.Until, j.Flushed)
-	if len(j.Backups) > 0 && j.Backups[0].Finished.After(j.Since) {
+	if len(j.Backups) > 0 && j.reachesBefore(j.Backups[0]) {
 		result.Begins = j.Backups[0].Finished
 	}
 
 	for _, b := range slices.Backward(j.Backups) {
+		if j.ID != "" && j.reachesBefore(b) {
+			until = b.End
+			continue
+		}
+
 		p := period{backup: b, file: filepath.Join(j.CacheDir, b.ID)}
 		if err := j.advance(ctx, &p, until); err != nil {
 			result.Problems = append(result.Problems, fmt.Sprintf("after backup %s: %s", b.ID, model.Message(err)))
@@ -126,7 +141,7 @@ func (j *job) collect(ctx context.Context) api.DataChanges {
 
 		result.More = result.More || p.Trimmed || len(result.Changes) > MaxListed
 		until = b.End
-		if b.Finished.Before(j.Since) || len(result.Changes) > MaxListed {
+		if !j.reachesBefore(b) || len(result.Changes) > MaxListed {
 			break
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"net/url"
 	"slices"
 	"sync"
 	"time"
@@ -63,6 +64,7 @@ func routes(f *Finder) []server.Route {
 			ID: "listChanges", Summary: "List the destructive commits in the recovery window", Response: api.DataChanges{},
 			Params: []string{
 				"since=1h: an RFC 3339 time, or a duration before now; default 24h", "table: TABLE or SCHEMA.TABLE",
+				"id: list only the changes with this ID, whatever since and table say",
 			},
 		},
 	}}
@@ -93,6 +95,16 @@ type scanRequest struct {
 	Instance string `json:"instance"`
 }
 
+func parseQuery(params url.Values) (changes.Query, error) {
+	if params.Has("id") {
+		commit, err := model.ParseChangeID(params.Get("id"))
+		return changes.Query{ID: commit.ChangeID()}, err
+	}
+
+	since, err := model.ParsePastTime(cmp.Or(params.Get("since"), "24h"), "since", time.Now().UTC())
+	return changes.Query{Since: since, Table: params.Get("table")}, err
+}
+
 func (f *Finder) serve(w http.ResponseWriter, r *http.Request) error {
 	view, c, err := server.ReadCluster(r)
 	if err != nil {
@@ -100,8 +112,8 @@ func (f *Finder) serve(w http.ResponseWriter, r *http.Request) error {
 	}
 
 	primary, _ := view.State.Primary(c.Name)
-	request := scanRequest{Instance: primary.Name, Query: changes.Query{Table: r.URL.Query().Get("table")}}
-	request.Since, err = model.ParsePastTime(cmp.Or(r.URL.Query().Get("since"), "24h"), "since", time.Now().UTC())
+	request := scanRequest{Instance: primary.Name}
+	request.Query, err = parseQuery(r.URL.Query())
 	switch {
 	case err != nil:
 		return err
