@@ -43,7 +43,7 @@ type ReleaseRequest struct {
 // ReleasePlan tells what a release does.
 type ReleasePlan struct {
 	Scope    string         `json:"scope,omitempty"` // of the Patroni that gets the cluster; empty for plain PostgreSQL
-	Members  []model.Member `json:"members"`         // the primary first
+	Members  []model.Member `json:"members"`         // the primary first; empty once the release has ended
 	Refusals []string       `json:"refusals,omitempty"`
 	Warnings []string       `json:"warnings,omitempty"`
 	// Operation is the release, if it has begun.

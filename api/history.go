@@ -109,7 +109,7 @@ func WithEarlierSeries(clusters []ClusterStatus, all []BackupSeries) []ClusterSt
 // BackupSeriesList is the response of GET /v1/backup-series, and to a PruneRequest.
 type BackupSeriesList struct {
 	Meta
-	Series []BackupSeries `json:"series"`
+	Series []BackupSeries `json:"series" output:"items"`
 }
 
 // PruneRequest is the body of POST /v1/clusters/{name}/prune-backups, which deletes earlier series in the background.
@@ -136,4 +136,6 @@ type CloneRequest struct {
 type CloneManifest struct {
 	Meta
 	Manifest string `json:"manifest"` // YAML for POST /v1/apply, with the version that the cluster had at the target
+	// Exists is true if the new cluster exists, as the result of the same request.
+	Exists bool `json:"exists,omitempty"`
 }

@@ -1,5 +1,7 @@
 package api
 
+import "github.com/pgctl/pgctl/model"
+
 // MigrationAction is what an operator can do about a logical import or an online upgrade.
 type MigrationAction string
 
@@ -22,4 +24,6 @@ type MigrationRequest struct {
 	Revision      uint64 `json:"revision,omitempty"` // if set, the cluster must still have this one
 	// Accept has the names of the differences that may stay, such as "shop/public.item".
 	Accept []string `json:"accept,omitempty"`
+	// Kind, if set, refuses the request for a migration of the other kind.
+	Kind model.MigrationKind `json:"kind,omitempty"`
 }

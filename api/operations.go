@@ -5,7 +5,7 @@ import "github.com/pgctl/pgctl/model"
 // Operations is the response of GET /v1/operations.
 type Operations struct {
 	Meta
-	Operations []model.Operation `json:"operations"` // oldest first
+	Operations []model.Operation `json:"operations" output:"items"` // oldest first
 	// Changed is true if a request for a scrub has started any of them or, in a dry run, would.
 	Changed bool `json:"changed,omitempty"`
 }

@@ -41,6 +41,9 @@ type ImportPlan struct {
 	Warnings []string `json:"warnings,omitempty"`
 	Secret   string   `json:"secret"`   // the name under which to store the credentials
 	Manifest string   `json:"manifest"` // YAML
+
+	// Exists is true if the same import is in progress. Only Source is set then, to all its hosts.
+	Exists bool `json:"exists,omitempty"`
 }
 
 // CutoverRequest is the body of POST /v1/clusters/{name}/cutover.

@@ -30,6 +30,8 @@ type UpgradeRequest struct {
 	Revision         uint64 `json:"revision,omitempty"` // if set, the cluster must still have this one
 	// Accept has the names of the differences that may stay, such as "shop/public.item".
 	Accept []string `json:"accept,omitempty"`
+	// Checksums makes the rollback of an online upgrade compare all rows while writes wait.
+	Checksums bool `json:"checksums,omitempty"`
 }
 
 // UpgradePlan is the response to an UpgradeRequest or a MigrationRequest.
@@ -44,6 +46,9 @@ type UpgradePlan struct {
 	Notes     []string                  `json:"notes,omitempty"`
 
 	Operation model.OperationID `json:"operation,omitempty"` // that the request has started; 0 in a dry run
+	// Changed is false if the requested state holds already, or is being brought about by Operation, which even a dry
+	// run then has.
+	Changed bool `json:"changed"`
 }
 
 // ExpectedDowntime estimates for how long the upgrade of c will refuse writes, or is 0 before the rehearsal.

@@ -231,10 +231,10 @@ func (o BackupOutcome) Duration() time.Duration {
 
 // BackupState is what the store knows about a cluster's backups in one repository, which has the authoritative list.
 type BackupState struct {
-	Revision uint64       `json:"revision"`          // store index of the last change, for compare-and-set
-	Backups  []BaseBackup `json:"backups,omitempty"` // oldest first
-	Dumps    []Dump       `json:"dumps,omitempty"`   // logical backups, oldest first
-	Holds    []Hold       `json:"holds,omitempty"`   // oldest first
+	Revision uint64       `json:"revision"`                         // store index of the last change, for compare-and-set
+	Backups  []BaseBackup `json:"backups,omitempty" output:"items"` // oldest first
+	Dumps    []Dump       `json:"dumps,omitempty"`                  // logical backups, oldest first
+	Holds    []Hold       `json:"holds,omitempty"`                  // oldest first
 
 	Gaps     []ArchiveGap   `json:"gaps,omitempty"`    // oldest first
 	Unused   []UnusedPeriod `json:"unused,omitempty"`  // oldest first

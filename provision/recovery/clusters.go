@@ -93,10 +93,12 @@ func (r *recovery) addHistory(ctx context.Context, history []lostSeries) (err er
 		if len(s.Backups)+len(s.Dumps) == 0 && s.Archived.LSN == 0 {
 			continue
 		}
+		out := api.ChangeResult{Changed: r.DryRun}
 		if err == nil && !r.DryRun {
 			time.Sleep(requestPause)
-			_, err = r.api.AddSeries(ctx, s.SeriesEntry)
+			out, err = r.api.AddSeries(ctx, s.SeriesEntry)
 		}
+		item.addsSeries = item.addsSeries || out.Changed
 		item.Outcome = Listed
 	}
 

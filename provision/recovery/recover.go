@@ -45,7 +45,11 @@ type Recovered struct {
 	Result   string `json:"result,omitempty"` // of its restore, with the last commit; see Await
 
 	virtualIPs []model.VirtualIP // that it is expected to get
+	addsSeries bool              // to the history, which an earlier run may have done
 }
+
+// Changed reports whether the item was added to the installation or, in a dry run, would be.
+func (r Recovered) Changed() bool { return r.Outcome == Created || r.addsSeries }
 
 const (
 	kindCluster       = "cluster"

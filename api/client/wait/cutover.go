@@ -1,9 +1,11 @@
 package wait
 
 import (
+	"cmp"
 	"context"
 	"time"
 
+	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -24,4 +26,16 @@ func (w Waiter) SourceShutdown(ctx context.Context, name string, after uint64, c
 		return model.AsError(err).WithHint("nothing was changed")
 	}
 	return err
+}
+
+// MigrationEnded waits while a cluster removes what its logical import or online upgrade has created.
+func (w Waiter) MigrationEnded(ctx context.Context, name string) error {
+	return w.Until(ctx, name, 0, func(ctx context.Context) (bool, string, error) {
+		detail, err := w.Client.Cluster(ctx, name, client.ReadOptions{Consistent: true})
+		m := detail.Cluster.Status.Migration
+		if !m.In(model.MigrationEnding) {
+			return err == nil, "", err
+		}
+		return false, cmp.Or(m.Status.Problem, "dropping the slots, publications and subscriptions"), nil
+	})
 }

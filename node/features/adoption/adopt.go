@@ -56,7 +56,7 @@ func (h handlers) adopt(w http.ResponseWriter, r *http.Request, request api.Adop
 	var plan api.AdoptionPlan
 	var err error
 	if c, exists := h.Store.State().Cluster(request.Name); exists {
-		plan, err = h.earlierAdoption(&c)
+		plan, err = h.earlierAdoption(ctx, &c, request)
 	} else {
 		plan, err = h.newAdoption(ctx, request)
 	}
@@ -67,9 +67,13 @@ func (h handlers) adopt(w http.ResponseWriter, r *http.Request, request api.Adop
 }
 
 // earlierAdoption lets a repeated command follow the operation of the first.
-func (h handlers) earlierAdoption(c *model.Cluster) (api.AdoptionPlan, error) {
+func (h handlers) earlierAdoption(
+	ctx context.Context, c *model.Cluster, request api.AdoptionRequest,
+) (api.AdoptionPlan, error) {
 	op := h.Store.State().LastOperation(c.Name, model.OpAdopt)
-	if !op.Active() {
+	isAdopted := op.Phase == model.OpSucceeded && c.Deleted == nil && c.Status.OwnerChange == nil &&
+		h.examiner.NamesFormerOwner(ctx, h.Store.State(), request, c)
+	if !op.Active() && !isAdopted {
 		exists := model.Errorf(model.CodeConflict, "cluster %s already exists", c.Name).At("name").
 			WithHint("see pgctl status %s, or choose another name", c.Name)
 		return api.AdoptionPlan{}, cmp.Or(c.CheckNoOwnerChange(), error(exists))

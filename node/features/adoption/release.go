@@ -22,11 +22,15 @@ func (h handlers) release(w http.ResponseWriter, r *http.Request, request api.Re
 		return err
 	}
 	c, exists := view.Cluster(name)
-	if !exists {
+	op := view.State.LastOperation(name, model.OpRelease)
+	switch {
+	case !exists && op.Phase == model.OpSucceeded && server.MayAccess(server.CallerFrom(ctx), op.Team):
+		return server.WriteJSON(w, view.Meta, api.ReleasePlan{Members: []model.Member{}, Operation: op.ID})
+	case !exists:
 		return view.NotFound(name)
 	}
 
-	if op, o := view.State.LastOperation(name, model.OpRelease), c.Status.OwnerChange; op.Active() && o != nil {
+	if o := c.Status.OwnerChange; op.Active() && o != nil {
 		return server.WriteJSON(w, view.Meta, api.ReleasePlan{Scope: o.Scope, Members: o.Members, Operation: op.ID})
 	}
 

@@ -124,8 +124,16 @@ func (h handlers) addSeries(w http.ResponseWriter, r *http.Request, e model.Seri
 	if err := manifest.CheckRepository(e.Repository); err != nil {
 		return model.Invalid("repository", "%w", err)
 	}
-	return server.CommitChange(w, r, h.store, "the history of "+e.Cluster+" includes "+e.Path(),
-		raftstore.AddSeries{Entry: e})
+
+	known := len(h.store.State().History(e.Cluster, e.Team))
+	index, err := server.Commit(r.Context(), h.store, raftstore.AddSeries{Entry: e})
+	if err != nil {
+		return err
+	}
+	return server.WriteResult(w, r, index, api.ChangeResult{
+		Changed: len(h.store.State().History(e.Cluster, e.Team)) != known,
+		Message: "the history of " + e.Cluster + " includes " + e.Path(),
+	})
 }
 
 // cloneManifest chooses only the spec. Applying the manifest checks the rest, and reports the target that it refuses.
@@ -164,7 +172,21 @@ func (h handlers) cloneManifest(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return server.WriteJSON(w, view.Meta, api.CloneManifest{Meta: view.Meta, Manifest: string(text)})
+
+	out := api.CloneManifest{Meta: view.Meta, Manifest: string(text)}
+	if existing, found := view.Cluster(request.Name); found {
+		out.Exists = isRepeatedClone(existing, clone)
+	}
+	return server.WriteJSON(w, view.Meta, out)
+}
+
+// isRepeatedClone reports whether a cluster is the clone that is wanted. The rest of its spec may differ, since that of
+// the source may have changed.
+func isRepeatedClone(existing, wanted *model.Cluster) bool {
+	has := existing.Spec
+	wants := wanted.Spec
+	return existing.Deleted == nil && existing.Name != wants.Clone.Cluster && has.Instances == wants.Instances &&
+		sameClone(has.Clone, wants.Clone) && has.Clone.Expires == wants.Clone.Expires
 }
 
 // cloneAt returns a cluster that restores s up to target. It has the spec of s, but the version and parameters of the

@@ -13,6 +13,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/internal/dryrun"
 	"github.com/pgctl/pgctl/internal/share"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/feature"
@@ -43,6 +44,7 @@ func routes(store server.Store, peers *peer.Client) []server.Route {
 		},
 		{Method: "DELETE", Path: abort, Role: model.Operator, Scope: server.ScopeCluster, Handler: h.abort, Doc: server.Doc{
 			ID: "abortImport", Summary: "Delete an importing cluster and clean its source", Response: api.ChangeResult{},
+			Params: []string{server.DryRunDoc},
 		}},
 		{
 			Method: "GET", Path: cutover, Role: model.Viewer, Scope: server.ScopeCluster, OnServer: true,
@@ -178,7 +180,7 @@ func streamingCluster(state *raftstore.State, r *http.Request) (model.Cluster, e
 		return c, model.Errorf(model.CodeNotFound, "cluster %.80s does not exist", name)
 	case !c.Spec.Standby.Enabled() || (started && l.Phase != model.Following):
 		return c, model.Errorf(model.CodeRefused, "%s is not a standby cluster, or has been promoted", name).
-			WithHint("this applies to a standby cluster, or during an import or an online upgrade")
+			WithHint("this applies to a standby cluster, or during an import")
 	case !c.Spec.Standby.Streams():
 		return c, model.Errorf(model.CodeRefused, "%s follows a repository, which may lack the latest WAL", name).
 			WithHint("to promote it, remove spec.standby from its manifest")
@@ -198,7 +200,19 @@ const (
 // abort stops a standby cluster, removes what it has created on the source, and then purges it with its credentials.
 func (h handlers) abort(w http.ResponseWriter, r *http.Request) error {
 	ctx := r.Context()
-	state := h.store.State()
+	view, err := server.CurrentView(ctx, true)
+	if err != nil {
+		return err
+	}
+	if _, exists := view.Cluster(r.PathValue("name")); !exists {
+		var names []string
+		for c := range view.Clusters() {
+			names = append(names, c.Name)
+		}
+		return server.WriteUnchanged(w, r, view, server.Gone("cluster", r.PathValue("name"), names))
+	}
+
+	state := view.State
 	c, err := streamingCluster(state, r)
 	isLogical := c.Status.Migration.Is(model.MigrationImport)
 	if isLogical {
@@ -212,6 +226,9 @@ func (h handlers) abort(w http.ResponseWriter, r *http.Request) error {
 	data, err := secrets.Open(h.store, state, ref)
 	if err != nil {
 		return err
+	}
+	if dryrun.Is(ctx) {
+		return server.WriteResult(w, r, state.Index(), api.ChangeResult{Changed: true})
 	}
 
 	if c.Deleted == nil { // a cutover in the meantime changes the revision

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/pgctl/pgctl/api"
@@ -26,6 +27,10 @@ func (h handlers) plan(w http.ResponseWriter, r *http.Request, request api.Impor
 		Name  string `json:"name"`
 		Hosts string `json:"hosts"`
 	}{request.Name, request.Standby.Hosts})
+	if c, _ := state.Cluster(request.Name); isImporting(&c, &request) && server.MayAccess(server.CallerFrom(ctx), c.Team) {
+		meta := api.Meta{Index: state.Index()}
+		return server.WriteJSON(w, meta, api.ImportPlan{Meta: meta, Source: request.Standby.String(), Exists: true})
+	}
 	if err := checkRequest(server.CallerFrom(ctx), state, &request); err != nil {
 		return err
 	}
@@ -90,6 +95,24 @@ func (h handlers) plan(w http.ResponseWriter, r *http.Request, request api.Impor
 		Secret:   SecretOf(state, c).Name,
 		Manifest: string(text),
 	})
+}
+
+// isImporting reports whether c is the import that a request asks for, and has not been cut over.
+func isImporting(c *model.Cluster, r *api.ImportRequest) bool {
+	isSource := func(s model.Standby) bool {
+		return s.Streams() && s.Hosts == r.Standby.Hosts && s.Ports == r.Standby.Ports
+	}
+
+	switch i := c.Spec.Import; {
+	case c.Deleted != nil || c.Team != r.Team || c.Spec.Instances != r.Instances:
+		return false
+	case r.Version != 0 && r.Version != c.Spec.Version:
+		return false
+	case r.Logical:
+		return c.IsSubscriber() && isSource(i.Source()) &&
+			slices.Equal(i.Databases, r.Databases) && slices.Equal(i.SkipExtensions, r.SkipExtensions)
+	}
+	return isSource(c.Spec.Standby)
 }
 
 func checkRequest(caller model.Caller, state *raftstore.State, request *api.ImportRequest) error {

@@ -34,12 +34,26 @@ func (h Handlers) Routes() []server.Route {
 // Control plans a request about the cluster in the path, and commits it unless it is a dry run. It returns CodeNotFound
 // if no migration is in progress, CodeInvalid for an unknown action, CodeConflict if the cluster has changed since the
 // plan or a copy or cutover is in the way, and CodeRefused if the migration is not ready for the action. Nothing is
-// changed in those cases.
+// changed in those cases, nor by a request for a state that holds already.
 func (h Handlers) Control(w http.ResponseWriter, r *http.Request, request api.MigrationRequest) error {
 	ctx := r.Context()
+	if _, err := server.CurrentView(ctx, true); err != nil {
+		return err
+	}
 	state := h.Store.State()
 	name := r.PathValue("name")
 	server.SetAuditDetail(ctx, request)
+
+	c, _ := state.Cluster(name)
+	if err := checkKind(&c, request); err != nil {
+		return err
+	}
+	if plan, ok := planRepeat(&c, state.LastOperation(name, model.OpCutover), request); ok {
+		server.SetUnchanged(ctx)
+		plan.Index = state.Index()
+		return server.WriteJSON(w, plan.Meta, plan)
+	}
+
 	v := newView(state, h.LiveStatus, name)
 	if v == nil || v.cluster.Deleted != nil || v.migration.In(model.MigrationEnding) {
 		return model.Errorf(model.CodeNotFound, "%.80s has no logical import or online upgrade in progress", name)
@@ -51,6 +65,7 @@ func (h Handlers) Control(w http.ResponseWriter, r *http.Request, request api.Mi
 	}
 	plan.Index = state.Index()
 	plan.Revision = v.cluster.Revision
+	plan.Changed = true
 	if request.DryRun {
 		return server.WriteJSON(w, plan.Meta, plan)
 	}

@@ -40,6 +40,9 @@ type handlers struct {
 
 func (h handlers) control(w http.ResponseWriter, r *http.Request, request api.UpgradeRequest) error {
 	server.SetAuditDetail(r.Context(), request)
+	if _, err := server.CurrentView(r.Context(), true); err != nil {
+		return err
+	}
 	state := h.store.State()
 	c, ok := state.Cluster(r.PathValue("name"))
 	if !ok {
@@ -48,8 +51,12 @@ func (h handlers) control(w http.ResponseWriter, r *http.Request, request api.Up
 	if action := migrationActions[request.Action]; action != "" && c.Status.Migration.Is(model.MigrationUpgrade) {
 		return h.online(w, r, api.MigrationRequest{
 			Action: action, AllowSlotLoss: request.AllowSlotLoss, DryRun: request.DryRun, Revision: request.Revision,
-			Accept: request.Accept,
+			Accept: request.Accept, Checksums: request.Checksums,
 		})
+	}
+	if plan, ok := planRepeat(state, &c, request.Action); ok {
+		server.SetUnchanged(r.Context())
+		return server.WriteJSON(w, plan.Meta, plan)
 	}
 
 	command, plan, err := planRequest(state, &c, request)
@@ -58,6 +65,7 @@ func (h handlers) control(w http.ResponseWriter, r *http.Request, request api.Up
 	}
 	plan.Index = state.Index()
 	plan.Revision = c.Revision
+	plan.Changed = true
 	if request.DryRun {
 		return server.WriteJSON(w, plan.Meta, plan)
 	}
@@ -86,6 +94,41 @@ func (h handlers) control(w http.ResponseWriter, r *http.Request, request api.Up
 		plan.Operation = h.store.State().LastOperation(c.Name, kind).ID
 	}
 	return server.WriteJSON(w, plan.Meta, plan)
+}
+
+// planRepeat answers a request whose state holds already, or is being brought about. It returns false for any other.
+func planRepeat(state *raftstore.State, c *model.Cluster, action api.UpgradeAction) (api.UpgradePlan, bool) {
+	plan := api.UpgradePlan{Meta: api.Meta{Index: state.Index()}, Revision: c.Revision}
+	u := c.Status.Upgrade
+	proceeds := u.In(model.UpgradeCompleted) || (u.Active() && !u.In(model.UpgradeRollingBack))
+
+	var op model.Operation
+	switch {
+	case c.Deleted != nil:
+		return plan, false
+	case action == api.UpgradeDiscard && len(c.KeptByUpgrades()) == 0:
+		plan.Summary = "it keeps no data of another version"
+	case action == api.UpgradeRetry && proceeds:
+		plan.Summary = fmt.Sprintf("the upgrade to PostgreSQL %d is %s, and needs no retry", u.To, u.Phase)
+		op = state.LastOperation(c.Name, model.OpUpgrade)
+	case action == api.UpgradeRollback && isRolledBack(c):
+		plan.Summary = fmt.Sprintf("it has the data of PostgreSQL %d already", u.From)
+		op = state.LastOperation(c.Name, model.OpRestore)
+	default:
+		return plan, false
+	}
+
+	if op.Active() {
+		plan.Operation = op.ID
+	}
+	return plan, true
+}
+
+// isRolledBack reports whether c has the data from before its upgrade, and no older version to return to.
+func isRolledBack(c *model.Cluster) bool {
+	n := len(c.Status.Replaced)
+	hasOlder := n > 0 && c.VersionOf(c.Status.Replaced[n-1]) < c.Spec.Version
+	return !hasOlder && c.Status.Upgrade.In(model.UpgradeRollingBack, model.UpgradeFailed, model.UpgradeCanceled)
 }
 
 func planRequest(
@@ -245,10 +288,7 @@ func kept(c *model.Cluster, g model.Generation) []model.Instance {
 func planDiscard(c *model.Cluster) (raftstore.Command, api.UpgradePlan, error) {
 	instances := c.KeptByUpgrades()
 	command := raftstore.DiscardData{Cluster: c.Name}
-	switch {
-	case len(instances) == 0:
-		return nil, api.UpgradePlan{}, model.Errorf(model.CodeRefused, "%s keeps no data of another version", c.Name)
-	case c.Status.Upgrade.In(model.UpgradeConverting, model.UpgradeRollingBack):
+	if c.Status.Upgrade.In(model.UpgradeConverting, model.UpgradeRollingBack) {
 		return nil, api.UpgradePlan{}, model.Errorf(model.CodeConflict, "the upgrade of %s is %s, and may need that data",
 			c.Name, c.Status.Upgrade.Phase).WithHint("wait until it has ended")
 	}

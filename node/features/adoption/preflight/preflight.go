@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"sync/atomic"
 	"time"
 
@@ -104,6 +105,28 @@ func (s *Examiner) examineNamed(ctx context.Context, state *raftstore.State, r a
 		return nil, model.Errorf(model.CodeNotFound, "host %s does not exist", r.Host).WithHint("add it with pgctl up")
 	}
 	return s.examineOn(ctx, state, host, target{DataDir: r.DataDir})
+}
+
+// NamesFormerOwner reports whether a request names one of the servers from which c was adopted.
+func (s *Examiner) NamesFormerOwner(
+	ctx context.Context, state *raftstore.State, r api.AdoptionRequest, c *model.Cluster,
+) bool {
+	owner := c.Status.FormerOwner
+	if owner == nil {
+		return false
+	}
+	if r.Patroni == "" {
+		return slices.ContainsFunc(owner.Members, func(m model.Member) bool {
+			return m.Host == r.Host && m.DataDir == filepath.Clean(r.DataDir)
+		})
+	}
+
+	u, err := url.Parse(r.Patroni)
+	if err != nil || u.Port() != strconv.Itoa(c.Spec.PatroniPort) {
+		return false
+	}
+	host, err := s.hostAt(ctx, state, u.Hostname())
+	return err == nil && slices.ContainsFunc(owner.Members, func(m model.Member) bool { return m.Host == host.Name })
 }
 
 // examineOthers adds the members that the first one lists.

@@ -175,7 +175,7 @@ function cutOver({ cluster: { name, status: { migration: m } } }, values, set) {
     title: `Cut over ${name}`, label: plan ? "Cut over" : "Show the plan",
     body: plan ? [
       h("p", sentence(plan.summary) + "."),
-      h("ol", plan.steps.map((step) => h("li", sentence(step)))),
+      h("ol", (plan.steps ?? []).map((step) => h("li", sentence(step)))),
       h("ul", (plan.notes ?? []).map((note) => h("li", sentence(note)))),
       ...differing.map((object) => toggle(`Accept that ${object} differs`, accept.includes(object), set(`accept ${object}`))),
     ] : [
