@@ -96,8 +96,8 @@ func (c DataChange) affected() DataObject {
 // Affected returns what must be restored to undo a transaction, given the list of its changes: its only table, or else
 // its database. Tables that were restored one by one could not get their foreign keys to each other.
 //
-// For an empty list it fails with model.CodeNotFound, or with model.CodeUnavailable if some WAL cannot be read. It fails
-// with model.CodeRefused if the name of the database is unknown.
+// For an empty list it fails with model.CodeNotFound, or with model.CodeUnavailable if some WAL cannot be read.
+// It fails with model.CodeRefused if the name of the database is unknown.
 func (l DataChanges) Affected(cluster, id string) (DataObject, error) {
 	switch {
 	case len(l.Changes) == 0 && len(l.Problems) > 0:

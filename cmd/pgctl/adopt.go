@@ -12,17 +12,9 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-func ownerChangeFlags() []cli.Flag {
-	return []cli.Flag{
-		yesFlag(),
-		dryRunFlag(),
-		durationFlag("timeout", defaultCutoverTimeout, "stop waiting after `DURATION`"),
-	}
-}
-
 func adoptCommand() *command {
 	return clientCommand(&command{
-		Name: "adopt", ArgsUsage: "NAME", Usage: "take over a Patroni cluster or a plain server where it runs",
+		Name: "adopt", ArgsUsage: "NEW-CLUSTER", Usage: "take over a Patroni cluster or a plain server where it runs",
 		Description: withExamples(
 			"Shows the manifest, what would change and what is at risk today, and asks. Each server is restarted\n"+
 				"once; nothing is copied and no standby is promoted. Port, logins and durability stay. After a\n"+
@@ -31,19 +23,22 @@ func adoptCommand() *command {
 			"pgctl adopt shop --patroni http://pg1:8008 --dry-run",
 			"pgctl adopt shop --patroni http://pg1:8008 --team acme",
 			"pgctl adopt wiki --host db-1 --data-dir /var/lib/postgresql/15/main"),
-		Flags: append([]cli.Flag{
+		Effect:  disrupts,
+		Timeout: defaultCutoverTimeout,
+		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "patroni", Usage: "`URL` of the REST API of any member"},
-			&cli.StringFlag{Name: "host", Usage: "`HOST` of a server without Patroni"},
-			&cli.StringFlag{Name: "data-dir", Usage: "data `DIRECTORY` of that server"},
-			&cli.StringFlag{Name: "team", Usage: "`TEAM` that owns the cluster"},
-			&cli.StringFlag{Name: "file", Aliases: []string{"f"}, Usage: "use the edited manifest of a dry run in `FILE`"},
-		}, ownerChangeFlags()...),
+			hostFlag("`HOST` of a server without Patroni"),
+			&cli.StringFlag{Name: "data-dir", Usage: "`DIR` with the data of that server"},
+			teamFlag("`TEAM` that owns the cluster"),
+			fileFlag("use the edited manifest of a dry run in `FILE`"),
+		},
+		Prints: []any{api.AdoptionPlan{}},
 	}, adopt)
 }
 
 func adopt(ctx context.Context, s *session, args []string) error {
 	if s.IsSet("patroni") == s.IsSet("host") || s.IsSet("host") != s.IsSet("data-dir") {
-		return usageError("give either --patroni URL, or --host HOST and --data-dir DIRECTORY")
+		return usageError("give either --patroni URL, or --host HOST and --data-dir DIR")
 	}
 	request := api.AdoptionRequest{
 		Name:    args[0],
@@ -67,20 +62,25 @@ func adopt(ctx context.Context, s *session, args []string) error {
 	if err := s.print(plan, func(w io.Writer) { printAdoptionPlan(w, plan) }); err != nil {
 		return err
 	}
-	if err := api.RefusalOf("adopted", plan.Refusals); err != nil || s.Bool("dry-run") {
+	if err := api.RefusalOf("adopted", plan.Refusals); err != nil {
 		return err
 	}
 
-	if plan.Operation == 0 {
-		if err := s.confirm("restart each server under pgctl, which ends all sessions"); err != nil {
-			return err
-		}
-		plan, err = s.api.Adopt(ctx, request)
-		if err != nil {
-			return err
-		}
+	if plan.Operation != 0 {
+		return s.followEarlier(ctx, plan.Operation)
 	}
-	return s.await(ctx, plan.Operation)
+	if s.endsWithPlan() {
+		return nil
+	}
+	if err := s.confirm("restart each server under pgctl, which ends all sessions"); err != nil {
+		return err
+	}
+
+	plan, err = s.api.Adopt(ctx, request)
+	if err := s.noteAccepted(plan, err); err != nil {
+		return err
+	}
+	return s.follow(ctx, plan.Operation)
 }
 
 // planAdoption offers to start a stopped server, since only a running one can be examined.
@@ -97,6 +97,7 @@ func (s *session) planAdoption(ctx context.Context, request api.AdoptionRequest)
 	if err := s.confirm("start PostgreSQL in " + request.DataDir + ", and let it recover"); err != nil {
 		return plan, err
 	}
+	s.noteChange(true)
 	request.Recover = true
 	return s.api.Adopt(ctx, request)
 }
@@ -127,16 +128,19 @@ func printMembers(w io.Writer, prefix string, members []model.Member) {
 
 func releaseCommand() *command {
 	return clientCommand(&command{
-		Name: "release", ArgsUsage: "NAME", Usage: "give a cluster back to Patroni, or leave it as plain PostgreSQL",
+		Name: "release", ArgsUsage: "CLUSTER", Usage: "give a cluster back to Patroni, or leave it as plain PostgreSQL",
 		Description: withExamples(
 			"A cluster that came from Patroni returns there. Any other becomes plain replicating PostgreSQL under\n"+
 				"systemd, without failover. Each instance is restarted once and keeps its data, and pgctl forgets the\n"+
 				"cluster. Ctrl-C only stops watching; repeat the command to go on.",
 			"pgctl release shop --dry-run",
 			"pgctl release shop --plain"),
-		Flags: append([]cli.Flag{
+		Effect:  disrupts,
+		Timeout: defaultCutoverTimeout,
+		Flags: []cli.Flag{
 			&cli.BoolFlag{Name: "plain", Usage: "leave plain PostgreSQL, even if the cluster came from Patroni"},
-		}, ownerChangeFlags()...),
+		},
+		Prints: []any{api.ReleasePlan{}},
 	}, releaseCluster)
 }
 
@@ -148,23 +152,33 @@ func releaseCluster(ctx context.Context, s *session, args []string) error {
 	if err := s.print(plan, func(w io.Writer) { printReleasePlan(w, plan) }); err != nil {
 		return err
 	}
-	if err := api.RefusalOf("released", plan.Refusals); err != nil || s.Bool("dry-run") {
+	if err := api.RefusalOf("released", plan.Refusals); err != nil {
 		return err
 	}
 
-	if plan.Operation == 0 {
-		if err := s.confirm("restart each instance outside pgctl, which ends all sessions"); err != nil {
-			return err
-		}
-		plan, err = s.api.Release(ctx, args[0], api.ReleaseRequest{Plain: s.Bool("plain")})
-		if err != nil {
-			return err
-		}
+	if plan.Operation != 0 {
+		return s.followEarlier(ctx, plan.Operation)
 	}
-	return s.await(ctx, plan.Operation)
+	if s.endsWithPlan() {
+		return nil
+	}
+	if err := s.confirm("restart each instance outside pgctl, which ends all sessions"); err != nil {
+		return err
+	}
+
+	plan, err = s.api.Release(ctx, args[0], api.ReleaseRequest{Plain: s.Bool("plain")})
+	if err := s.noteAccepted(plan, err); err != nil {
+		return err
+	}
+	return s.follow(ctx, plan.Operation)
 }
 
 func printReleasePlan(w io.Writer, plan api.ReleasePlan) {
+	if plan.Operation != 0 && len(plan.Members) == 0 {
+		fmt.Fprintln(w, "the cluster has been released already")
+		return
+	}
+
 	if plan.Scope != "" {
 		fmt.Fprintf(w, "new owner: Patroni, as %s\n", plan.Scope)
 	} else {

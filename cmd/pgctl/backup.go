@@ -15,51 +15,128 @@ import (
 )
 
 func backupGroup() *command {
-	task := func(name string, kind model.OperationKind, args, usage, description string) *command {
-		return clientCommand(&command{
-			Name: name, ArgsUsage: args, Usage: usage, Description: description,
-			Flags: waitFlags(longWaitTimeout),
-		}, func(ctx context.Context, s *session, args []string) error {
-			id := ""
-			if len(args) > 1 {
-				id = args[1]
-			}
-			return s.startBackupWork(ctx, kind, args[0], id)
-		})
-	}
+	return group("backup", "create, list, verify, extract or delete backups",
+		createBackupCommand(), listBackupsCommand(), verifyBackupCommand(), scrubCommand(), deleteBackupCommand(),
+		pruneBackupsCommand(), extractCommand(), acceptRepositoryCommand())
+}
 
-	create := task("create", model.OpBackup, "NAME", "take a backup now", withExamples(
-		"Uses a standby where possible, stores the blocks that have changed, and then deletes expired\n"+
-			"backups.",
-		"pgctl backup create shop --wait", "pgctl backup create shop --logical --wait"))
-	create.Flags = append(create.Flags, &cli.BoolFlag{Name: "logical", Usage: "run pg_dumpall instead of a base backup"},
-		&cli.BoolFlag{Name: "full", Usage: "store all blocks again, instead of sharing those of earlier backups"},
-		&cli.BoolFlag{Name: "keep", Usage: "let the backup never expire"},
-		&cli.BoolFlag{Name: "second", Usage: "store it in the second repository"})
+func secondFlag(usage string) cli.Flag { return &cli.BoolFlag{Name: "second", Usage: usage} }
 
-	verify := task("verify", model.OpDrill, "NAME [ID]", "prove that a backup can be restored", withExamples(
-		"Restores the backup, by default the newest, into a scratch instance, replays all WAL\n"+
-			"and runs pg_amcheck. The backup is then listed as proven, or as bad if the fault is its own.",
-		"pgctl backup verify shop --wait"))
-	verify.Flags = append(verify.Flags, &cli.BoolFlag{Name: "second", Usage: "take the newest of the second repository"})
-
-	return &command{
-		Name: "backup", Usage: "create, list, verify or delete backups; recover from a total loss",
-		Subcommands: []*command{
-			create,
-			clientCommand(&command{
-				Name: "list", ArgsUsage: "[NAME]", Usage: "list a cluster's backups, or summarize those of all clusters",
-			}, listBackups),
-			verify,
-			task("delete", model.OpDeleteBackup, "NAME ID", "delete a backup, and the WAL that only it needs", ""),
-			scrubCommand(),
-			extractCommand(),
-			pruneBackupsCommand(),
-			acceptRepositoryCommand(),
-			kitCommand(),
-			recoverBackupsCommand(),
+func createBackupCommand() *command {
+	return clientCommand(&command{
+		Name: "create", ArgsUsage: "CLUSTER", Usage: "take a backup now",
+		Description: withExamples(
+			"Uses a standby where possible, stores the blocks that have changed, and then deletes expired\n"+
+				"backups.",
+			"pgctl backup create shop", "pgctl backup create shop --logical"),
+		Effect:  modifies,
+		Timeout: longWaitTimeout,
+		Flags: []cli.Flag{
+			logicalFlag("run pg_dumpall instead of a base backup"),
+			&cli.BoolFlag{Name: "full", Usage: "store all blocks again, instead of sharing those of earlier backups"},
+			&cli.BoolFlag{Name: "no-expiry", Usage: "let the backup never expire"},
+			secondFlag("store it in the second repository"),
 		},
+		Prints: []any{model.Operation{}, api.ChangeResult{}},
+	}, createBackup)
+}
+
+func createBackup(ctx context.Context, s *session, args []string) error {
+	op := model.Operation{Cluster: args[0], Kind: model.OpBackup}
+	if s.Bool("logical") {
+		op.Kind = model.OpDump
 	}
+
+	switch {
+	case s.Bool("full") && s.Bool("no-expiry"):
+		return usageError("--full cannot be combined with --no-expiry").WithHint("take the full backup first")
+	case s.Bool("full"):
+		op.Mode = model.ModeFull
+	case s.Bool("no-expiry"):
+		op.Mode = model.ModeKeep
+	}
+	return s.runBackupWork(ctx, op, fmt.Sprintf("take a %s of cluster %s", op.Kind, op.Cluster))
+}
+
+func verifyBackupCommand() *command {
+	return clientCommand(&command{
+		Name: "verify", ArgsUsage: "CLUSTER [BACKUP]", Usage: "prove that a backup can be restored",
+		Description: withExamples(
+			"Restores the backup, by default the newest, into a scratch instance, replays all WAL\n"+
+				"and runs pg_amcheck. The backup is then listed as proven, or as bad if the fault is its own.",
+			"pgctl backup verify shop"),
+		Effect:  modifies,
+		Timeout: longWaitTimeout,
+		Flags:   []cli.Flag{secondFlag("take the newest of the second repository")},
+		Prints:  []any{model.Operation{}, api.ChangeResult{}},
+	}, verifyBackup)
+}
+
+func verifyBackup(ctx context.Context, s *session, args []string) error {
+	op := model.Operation{Cluster: args[0], Kind: model.OpDrill, Target: s.Args().Get(1)}
+	if op.Target == "" {
+		out, err := s.api.Backups(ctx, op.Cluster, client.ReadOptions{})
+		if err != nil {
+			return err
+		}
+		if s.Bool("second") {
+			out.Backups = cmp.Or(out.SecondRepository, &api.RepositoryBackups{}).Backups
+		}
+		if len(out.Backups) == 0 {
+			return model.Errorf(model.CodeNotFound, "cluster %s has no such backup yet", op.Cluster)
+		}
+		op.Target = out.Backups[len(out.Backups)-1].ID
+	}
+	return s.runBackupWork(ctx, op, "restore backup "+op.Target+" into a scratch instance, and check it")
+}
+
+func deleteBackupCommand() *command {
+	return clientCommand(&command{
+		Name: "delete", ArgsUsage: "CLUSTER BACKUP", Usage: "delete a backup, and the WAL that only it needs",
+		Description: withExamples("Refuses to delete the only usable backup, or one that a restore may need.",
+			"pgctl backup delete shop 20261225T010000Z --confirm shop"),
+		Effect:  destroys,
+		Timeout: longWaitTimeout,
+		Prints:  []any{model.Operation{}, api.ChangeResult{}},
+	}, func(ctx context.Context, s *session, args []string) error {
+		op := model.Operation{Cluster: args[0], Kind: model.OpDeleteBackup, Target: args[1]}
+		return s.runBackupWork(ctx, op, "delete backup "+op.Target+" of cluster "+op.Cluster+" for good")
+	})
+}
+
+// runBackupWork requests op and prints it, by default once it has ended. effect completes "this would".
+func (s *session) runBackupWork(ctx context.Context, op model.Operation, effect string) error {
+	if s.Bool("second") {
+		op.Repository = model.SecondRepository
+	}
+
+	if s.Bool("dry-run") || s.command.Effect == destroys {
+		plan, err := s.api.StartBackupWork(client.DryRun(ctx), op)
+		if plan.Operation.ID != 0 && !plan.Changed {
+			return s.followEarlier(ctx, plan.Operation.ID)
+		}
+		if err != nil || !plan.Changed || s.Bool("dry-run") {
+			message := cmp.Or(plan.Message, "this would "+effect)
+			return s.printChanged(api.ChangeResult{Meta: plan.Meta, Changed: plan.Changed, Message: message}, err)
+		}
+		if err := s.confirmByName(op.Cluster, effect); err != nil {
+			return err
+		}
+	}
+
+	out, err := s.api.StartBackupWork(ctx, op)
+	op = out.Operation
+	if err != nil || op.ID == 0 {
+		return s.printChanged(api.ChangeResult{Meta: out.Meta, Message: out.Message}, err)
+	}
+
+	s.noteChange(out.Changed)
+	if s.waits() {
+		return s.awaitOperation(ctx, op.ID)
+	}
+	return s.print(op, func(w io.Writer) {
+		fmt.Fprintf(w, "%s: submitted %s; follow it with pgctl operation wait %d\n", op.Cluster, op, op.ID)
+	})
 }
 
 func acceptRepositoryCommand() *command {
@@ -70,98 +147,70 @@ func acceptRepositoryCommand() *command {
 				"for all clusters. If a share is merely not mounted, mount it instead: WAL that goes\n"+
 				"elsewhere leaves a gap.",
 			"pgctl backup accept /mnt/backups/pgctl --host db-1"),
-		Flags: []cli.Flag{
-			&cli.StringFlag{Name: "host", Usage: "`HOST` that has the replacement", DefaultText: "a Raft server"},
-			&cli.StringFlag{Name: "endpoint", Usage: "`URL` of an S3 service other than AWS"},
-		},
+		Effect: modifies,
+		Flags:  []cli.Flag{hostFlag("`HOST` that has the replacement (default: a Raft server)"), endpointFlag()},
+		Prints: []any{api.ChangeResult{}},
 	}, func(ctx context.Context, s *session, args []string) error {
-		return s.printChanged(s.api.AcceptRepository(ctx, api.AcceptRepositoryRequest{
+		request := api.AcceptRepositoryRequest{
 			Location: model.RepositoryLocation{URL: args[0], Endpoint: s.String("endpoint")},
 			Host:     s.String("host"),
-		}))
+		}
+		return s.carryOut(ctx, change{
+			effect: "accept what is now at " + args[0] + " as the repository",
+			send:   func(ctx context.Context) (api.ChangeResult, error) { return s.api.AcceptRepository(ctx, request) },
+		})
 	})
 }
 
 func scrubCommand() *command {
 	return clientCommand(&command{
-		Name: "scrub", ArgsUsage: "NAME", Usage: "check all pages of a cluster's instances for damage",
+		Name: "scrub", ArgsUsage: "CLUSTER", Usage: "check all pages of a cluster's instances for damage",
 		Description: withExamples(
 			"Reads each instance from its disk, verifies the checksums, and compares it with its catalog\n"+
 				"and with another instance. A damaged instance is then repaired from an intact one.\n"+
-				"With --wait, the command fails if it finds damage.",
-			"pgctl backup scrub shop --wait"),
-		Flags: waitFlags(longWaitTimeout),
-	}, func(ctx context.Context, s *session, args []string) error {
-		out, err := s.api.Scrub(ctx, args[0])
-		if err != nil {
-			return err
-		}
-
-		var failed error
-		for i := 0; i < len(out.Operations) && s.Bool("wait") && ctx.Err() == nil; i++ {
-			op, waitErr := s.waiter().Operation(ctx, out.Operations[i].ID)
-			failed = cmp.Or(failed, waitErr)
-			if op.ID != 0 {
-				out.Operations[i] = op
-			}
-		}
-
-		printErr := s.print(out, func(w io.Writer) {
-			for _, op := range out.Operations {
-				fmt.Fprintf(w, "%s\t%s\t%s\n", op.Target, op, op.Describe())
-			}
-		})
-		return cmp.Or(printErr, failed)
-	})
+				"The command fails if it finds damage.",
+			"pgctl backup scrub shop"),
+		Effect:  modifies,
+		Timeout: longWaitTimeout,
+		Prints:  []any{api.Operations{}},
+	}, scrubCluster)
 }
 
-func (s *session) startBackupWork(ctx context.Context, kind model.OperationKind, name, id string) error {
-	if s.Bool("logical") {
-		kind = model.OpDump
-	}
-
-	if kind == model.OpDrill && id == "" {
-		out, err := s.api.Backups(ctx, name, client.ReadOptions{})
-		if err != nil {
-			return err
-		}
-		if s.Bool("second") {
-			out.Backups = cmp.Or(out.SecondRepository, &api.RepositoryBackups{}).Backups
-		}
-		if len(out.Backups) == 0 {
-			return model.Errorf(model.CodeNotFound, "cluster %s has no such backup yet", name)
-		}
-		id = out.Backups[len(out.Backups)-1].ID
-	}
-
-	op := model.Operation{Cluster: name, Kind: kind, Target: id}
-	if s.Bool("second") {
-		op.Repository = model.SecondRepository
-	}
-
-	full := s.Bool("full")
-	keep := s.Bool("keep")
-	switch {
-	case full && keep:
-		return usageError("--full cannot be combined with --keep").WithHint("take the full backup first")
-	case full:
-		op.Mode = model.ModeFull
-	case keep:
-		op.Mode = model.ModeKeep
-	}
-
-	out, err := s.api.StartBackupWork(ctx, op)
-	op = out.Operation
+func scrubCluster(ctx context.Context, s *session, args []string) error {
+	out, err := s.api.Scrub(s.orDryRun(ctx), args[0])
 	if err != nil {
 		return err
 	}
 
-	if s.Bool("wait") {
-		return s.awaitOperation(ctx, op.ID)
+	s.noteChange(out.Changed)
+	if s.Bool("dry-run") {
+		return s.print(out, func(w io.Writer) { fmt.Fprintf(w, "this would check each instance of %s\n", args[0]) })
 	}
-	return s.print(op, func(w io.Writer) {
-		fmt.Fprintf(w, "%s: submitted %s; follow it with pgctl operations wait %d\n", name, op, op.ID)
+
+	var failed error
+	for i := 0; i < len(out.Operations) && s.waits() && ctx.Err() == nil; i++ {
+		op, waitErr := s.waiter().Operation(ctx, out.Operations[i].ID)
+		failed = cmp.Or(failed, waitErr)
+		if op.ID != 0 {
+			out.Operations[i] = op
+		}
+	}
+
+	printErr := s.print(out, func(w io.Writer) {
+		for _, op := range out.Operations {
+			fmt.Fprintf(w, "%s\t%s\t%s\n", op.Target, op, op.Describe())
+		}
 	})
+	return cmp.Or(printErr, failed, ctx.Err())
+}
+
+func listBackupsCommand() *command {
+	return clientCommand(&command{
+		Name: "list", ArgsUsage: "[CLUSTER]", Usage: "list a cluster's backups, or summarize those of all clusters",
+		Description: withExamples("Also shows the periods to which the cluster can be restored.",
+			"pgctl backup list", "pgctl backup list shop"),
+		Prints: []any{api.Backups{}, []api.ClusterStatus{}},
+	}, listBackups)
 }
 
 func listBackups(ctx context.Context, s *session, args []string) error {

@@ -19,22 +19,28 @@ import (
 
 func pruneBackupsCommand() *command {
 	return clientCommand(&command{
-		Name: "prune", ArgsUsage: "NAME", Usage: "delete earlier backups before they expire",
+		Name: "prune", ArgsUsage: "CLUSTER", Usage: "delete earlier backups before they expire",
 		Description: withExamples(
-			"Deletes, in the background, the backups and WAL from before a restore in place, an upgrade,\n"+
+			"Deletes the backups and WAL from before a restore in place, an upgrade,\n"+
 				"a change of repository or a purge. The series that the cluster is writing to remains.",
-			"pgctl backup prune shop --dry-run", "pgctl backup prune shop --before 2026-12-01T00:00:00Z --confirm shop"),
-		Flags: slices.Concat([]cli.Flag{
-			&cli.StringFlag{Name: "before", Usage: "spare the series that ended after this `TIME`, with its zone"},
+			"pgctl backup prune shop --dry-run",
+			"pgctl backup prune shop --ended-before 2026-12-01T00:00:00Z --confirm shop"),
+		Effect:  destroys,
+		Timeout: longWaitTimeout,
+		Flags: []cli.Flag{
+			&cli.StringFlag{Name: "ended-before", Usage: "spare the series that ended after this `TIME`, with its zone"},
 			&cli.BoolFlag{Name: "forget", Usage: "only stop listing them, such as when their repository is gone"},
-			dryRunFlag(),
-		}, confirmFlags()),
+		},
+		Prints: []any{api.BackupSeriesList{}},
 	}, pruneBackups)
 }
 
 func pruneBackups(ctx context.Context, s *session, args []string) error {
 	name := args[0]
-	before, err := manifests.ParseTarget(s.String("before"), "")
+	if err := s.refuseEmptyOptions(); err != nil {
+		return err
+	}
+	before, err := manifests.ParseTarget(s.String("ended-before"), "")
 	if err != nil {
 		return err
 	}
@@ -47,15 +53,13 @@ func pruneBackups(ctx context.Context, s *session, args []string) error {
 	if len(plan.Series) == 0 {
 		return s.print(plan, func(w io.Writer) { fmt.Fprintf(w, "cluster %s has no such earlier backups\n", name) })
 	}
-	if err := s.print(plan, func(w io.Writer) { printPrunePlan(w, plan.Series) }); err != nil || s.Bool("dry-run") {
+	if err := s.print(plan, func(w io.Writer) { printPrunePlan(w, plan.Series) }); err != nil || s.endsWithPlan() {
 		return err
 	}
 
 	effect := "delete these backups of " + name + " for good"
-	done := "the backups are being deleted; see pgctl backup list"
 	if request.Forget {
 		effect = "forget these backups of " + name
-		done = "the backups are no longer listed; their files remain"
 	}
 	if err := s.confirmByName(name, effect); err != nil {
 		return err
@@ -63,10 +67,19 @@ func pruneBackups(ctx context.Context, s *session, args []string) error {
 
 	request.DryRun = false
 	request.Before = plan.Series[0].Ended // spares a series that has ended since the plan
-	if _, err := s.api.PruneBackups(ctx, name, request); err != nil {
+	plan, err = s.api.PruneBackups(ctx, name, request)
+	if err := s.noteAccepted(plan, err); err != nil {
 		return err
 	}
-	s.progressf("%s", done)
+
+	switch {
+	case request.Forget:
+		s.progressf("the backups are no longer listed; their files remain")
+	case s.waits():
+		return s.waiter().Pruned(ctx, name, plan)
+	default:
+		s.progressf("the backups are being deleted; see pgctl backup list")
+	}
 	return nil
 }
 
@@ -75,7 +88,7 @@ func printPrunePlan(w io.Writer, all []api.BackupSeries) {
 	for _, e := range all {
 		for _, b := range e.Backups {
 			if b.Keep {
-				fmt.Fprintf(w, "warning: this includes backup %s, which was created with --keep\n", b.ID)
+				fmt.Fprintf(w, "warning: this includes backup %s, which was created with --no-expiry\n", b.ID)
 			}
 		}
 	}

@@ -54,11 +54,6 @@ func confirmFlag() cli.Flag {
 	return &cli.StringSliceFlag{Name: "confirm", Usage: "accept a loss of data by repeating the `NAME` of what loses it"}
 }
 
-// TODO: delete these two; command.Effect adds the flags.
-func confirmFlags() []cli.Flag { return []cli.Flag{confirmFlag(), yesFlag()} }
-
-func confirmLossFlag(string) cli.Flag { return confirmFlag() }
-
 func dryRunFlag() cli.Flag {
 	return &cli.BoolFlag{Name: "dry-run", Usage: "show the plan without applying it"}
 }

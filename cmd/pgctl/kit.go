@@ -21,13 +21,22 @@ func kitCommand() *command {
 			"FILE gets the locations, credentials and keys of the snapshots and backups, the servers' secret key,\n"+
 				"and the keys and host list that pgctl up keeps on this machine. It is encrypted with a passphrase\n"+
 				"or to an age key, and must not exist. pgctl status says when it is out of date.",
-			"pgctl backup kit prod-kit.age",
-			"pgctl backup kit prod-kit.age --recipient \"$(age-keygen -y safe.key)\""),
+			"pgctl system kit prod-kit.age",
+			"pgctl system kit prod-kit.age --recipient \"$(age-keygen -y safe.key)\""),
+		Effect: modifies, // the installation records the kit
 		Flags: []cli.Flag{
 			&cli.StringSliceFlag{Name: "recipient", Usage: "encrypt to this public age `KEY` instead of a passphrase"},
 			passphraseFlag(),
 		},
+		Prints: []any{writtenKit{}},
 	}, writeKit)
+}
+
+// writtenKit describes a recovery kit. A dry run has only its file.
+type writtenKit struct {
+	File  string   `json:"file"`
+	Holds []string `json:"holds,omitempty"`
+	Lacks []string `json:"lacks,omitempty"`
 }
 
 func writeKit(ctx context.Context, s *session, args []string) error {
@@ -40,6 +49,10 @@ func writeKit(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
+	if s.endsWithPlan() {
+		return s.print(writtenKit{File: path}, func(w io.Writer) { fmt.Fprintf(w, "this would write %s\n", path) })
+	}
+
 	cfg, err := clientConfig(s.Context)
 	if err != nil {
 		return err
@@ -55,11 +68,12 @@ func writeKit(ctx context.Context, s *session, args []string) error {
 		return err
 	}
 
+	s.noteChange(true)
 	holds, lacks := kit.Describe()
 	for _, text := range lacks {
 		s.progressf("warning: the kit lacks %s", text)
 	}
-	return s.print(map[string]any{"file": path, "holds": holds, "lacks": lacks}, func(w io.Writer) {
+	return s.print(writtenKit{File: path, Holds: holds, Lacks: lacks}, func(w io.Writer) {
 		fmt.Fprintf(w, "wrote %s; keep it outside the installation. It holds:\n  %s\n", path, strings.Join(holds, "\n  "))
 	})
 }

@@ -2,17 +2,178 @@ package main
 
 import (
 	"context"
+	"fmt"
+	"io"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/client"
+	"github.com/pgctl/pgctl/model"
 )
 
+const defaultCutoverTimeout = 30 * time.Minute
+
+func migrationCutoverCommand() *command {
+	return clientCommand(&command{
+		Name: "cutover", ArgsUsage: "CLUSTER", Usage: "move the writes to an imported or standby cluster",
+		Description: withExamples(
+			"A standby cluster is promoted if the last WAL received is its source's shutdown checkpoint, and the\n"+
+				"source has not run since. Make sure that the source cannot start again.\n\n"+
+				"A logical import is opened if writes to its source have stopped and the two sides match. The\n"+
+				"source is left read-only. --dry-run shows the expected pause, and what differs.",
+			"pgctl migration cutover shop --await-shutdown",
+			"pgctl migration cutover shop --checkpoint 16/B374D848",
+			"pgctl migration cutover shop --reverse --checksums",
+			"pgctl migration cutover shop --accept shop/public.old_report"),
+		Effect:  disrupts,
+		Timeout: defaultCutoverTimeout,
+		Flags: []cli.Flag{
+			&cli.BoolFlag{Name: "await-shutdown", Usage: "wait for the source to be shut down instead of refusing"},
+			&cli.StringFlag{Name: "checkpoint", Usage: "the latest checkpoint location (`LSN`) of the stopped source"},
+			&cli.BoolFlag{Name: "reverse", Usage: "let the source of a logical import follow the cluster afterwards"},
+			checksumsFlag(),
+			acceptFlag(),
+		},
+		Prints: []any{api.UpgradePlan{}},
+	}, cutOver)
+}
+
+func migrationRollbackCommand() *command {
+	return clientCommand(&command{
+		Name: "rollback", ArgsUsage: "CLUSTER", Usage: "move the writes back to the source of a logical import",
+		Description: withExamples("Needs a cutover with --reverse, and keeps every commit.",
+			"pgctl migration rollback shop"),
+		Effect:  disrupts,
+		Timeout: defaultCutoverTimeout,
+		Flags:   []cli.Flag{checksumsFlag(), acceptFlag()},
+		Prints:  []any{api.UpgradePlan{}},
+	}, migrationAction(model.MigrationImport, api.MigrationRollback))
+}
+
+func migrationRetryCommand() *command {
+	return clientCommand(&command{
+		Name: "retry", ArgsUsage: "CLUSTER", Usage: "copy the data of a logical import again",
+		Description: withExamples("Replaces the data of the side that follows by that of the side that takes writes.",
+			"pgctl migration retry shop"),
+		Effect:  disrupts,
+		Timeout: longWaitTimeout,
+		Prints:  []any{api.UpgradePlan{}},
+	}, migrationAction(model.MigrationImport, api.MigrationRetry))
+}
+
+func migrationFinishCommand() *command {
+	return clientCommand(&command{
+		Name: "finish", ArgsUsage: "CLUSTER", Usage: "stop sending changes back to the source of a logical import",
+		Description: withExamples("Ends an import that was cut over with --reverse, which rules out a rollback.",
+			"pgctl migration finish shop"),
+		Effect:  disrupts,
+		Timeout: defaultCutoverTimeout,
+		Prints:  []any{api.UpgradePlan{}},
+	}, func(ctx context.Context, s *session, args []string) error {
+		if err := s.controlMigration(ctx, args[0], model.MigrationImport, api.MigrationEnd); err != nil || !s.waits() {
+			return err
+		}
+		return s.waiter().MigrationEnded(ctx, args[0])
+	})
+}
+
+func migrationAbortCommand() *command {
+	return clientCommand(&command{
+		Name: "abort", ArgsUsage: "CLUSTER", Usage: "give up an import, and delete its cluster",
+		Description: withExamples("Also removes what the import has created on the source, and its stored credentials.",
+			"pgctl migration abort shop --confirm shop"),
+		Effect: destroys,
+		Prints: []any{api.ChangeResult{}},
+	}, changeAction("delete cluster %s with its copy of the source", (*client.Client).AbortImport))
+}
+
+func cutOver(ctx context.Context, s *session, args []string) error {
+	detail, err := s.api.Cluster(ctx, args[0], client.ReadOptions{Consistent: true})
+	if err != nil {
+		return err
+	}
+
+	switch c := detail.Cluster; {
+	case c.Spec.Standby.Enabled() && slices.ContainsFunc([]string{"reverse", "checksums", "accept"}, s.IsSet):
+		return usageError("--reverse, --checksums and --accept apply only to logical imports")
+	case c.Spec.Standby.Enabled():
+		return s.promoteStandby(ctx, c.Name)
+	case c.Status.Migration.Is(model.MigrationImport) && (s.IsSet("checkpoint") || s.IsSet("await-shutdown")):
+		return usageError("--checkpoint and --await-shutdown apply only to standby clusters")
+	}
+	return s.controlMigration(ctx, args[0], model.MigrationImport, api.MigrationCutover)
+}
+
+func (s *session) promoteStandby(ctx context.Context, name string) error {
+	var checkpoint model.LSN
+	if s.IsSet("checkpoint") {
+		if err := checkpoint.UnmarshalText([]byte(s.String("checkpoint"))); err != nil {
+			return err
+		}
+	}
+
+	status, err := s.api.CutoverStatus(ctx, name, checkpoint)
+	if err != nil {
+		return err
+	}
+	awaitsShutdown := status.Pending && s.Bool("await-shutdown")
+	if !status.Ready && !awaitsShutdown {
+		return model.Errorf(model.CodeRefused, "%s", status.Message).WithHint("nothing was changed; %s", status.Hint)
+	}
+
+	if !s.Bool("dry-run") { // after the shutdown, a prompt would prolong the downtime
+		if err := s.confirm("promote cluster " + name + ", after which its source must stay stopped"); err != nil {
+			return err
+		}
+	}
+	if awaitsShutdown {
+		if err := s.waiter().SourceShutdown(ctx, name, status.Index, checkpoint); err != nil {
+			return err
+		}
+		status.Message = "the source has shut down"
+	}
+	if s.Bool("dry-run") {
+		return s.printPromotion(status)
+	}
+
+	status, err = s.api.CutOver(ctx, name, checkpoint)
+	if err != nil {
+		return err
+	}
+	if err := s.printPromotion(status); err != nil {
+		return err
+	}
+	if err := s.follow(ctx, status.Operation); err != nil {
+		return err
+	}
+	s.progressf("%s: keep the source stopped, and remove spec.standby from your copy of the manifest", name)
+	return nil
+}
+
+// printPromotion gives the cutover of a standby cluster the same JSON as that of a logical import.
+func (s *session) printPromotion(status api.CutoverStatus) error {
+	s.noteChange(true)
+	plan := api.UpgradePlan{Meta: status.Meta, Summary: status.Message, Operation: status.Operation}
+	return s.print(plan, func(w io.Writer) { fmt.Fprintln(w, plan.Summary) })
+}
+
+func migrationAction(kind model.MigrationKind, a api.MigrationAction) action {
+	return func(ctx context.Context, s *session, args []string) error {
+		return s.controlMigration(ctx, args[0], kind, a)
+	}
+}
+
 // controlMigration shows the plan of an action on a logical import or an online upgrade, and carries it out.
-func (s *session) controlMigration(ctx context.Context, name string, action api.MigrationAction) error {
+func (s *session) controlMigration(
+	ctx context.Context, name string, kind model.MigrationKind, action api.MigrationAction,
+) error {
 	request := api.MigrationRequest{
 		Action:        action,
+		Kind:          kind,
 		Reverse:       s.Bool("reverse"),
 		Checksums:     s.Bool("checksums"),
 		AllowSlotLoss: s.Bool("allow-slot-loss"),
@@ -23,32 +184,35 @@ func (s *session) controlMigration(ctx context.Context, name string, action api.
 	if err != nil {
 		return err
 	}
-
-	if err := s.printSteps(plan, name, plan.Summary, plan.Steps, plan.Notes...); err != nil || s.Bool("dry-run") {
+	if err := s.printUpgradePlan(name, plan); err != nil || s.Bool("dry-run") {
 		return err
 	}
-	destructive := action == api.MigrationRetry || action == api.MigrationEnd
-	if destructive {
+
+	if plan.Changed {
 		if err := s.confirm("carry out this plan"); err != nil {
+			return err
+		}
+		request.DryRun = false
+		request.Revision = plan.Revision
+		plan, err = s.api.ControlMigration(ctx, name, request)
+		if err := s.noteAccepted(plan, err); err != nil {
 			return err
 		}
 	}
 
-	request.DryRun = false
-	request.Revision = plan.Revision
-	plan, err = s.api.ControlMigration(ctx, name, request)
-	if err != nil || plan.Operation == 0 {
-		return err
+	if plan.Operation == 0 {
+		return nil
 	}
-
-	if destructive {
-		return s.follow(ctx, plan.Operation)
-	}
-	return s.await(ctx, plan.Operation)
+	return s.follow(ctx, plan.Operation)
 }
 
-func slotLossFlag() cli.Flag {
-	return &cli.BoolFlag{Name: "allow-slot-loss", Usage: "agree that an online upgrade loses the slots of consumers"}
+func (s *session) printUpgradePlan(cluster string, plan api.UpgradePlan) error {
+	s.noteChange(plan.Changed && s.Bool("dry-run"))
+	return s.printSteps(plan, cluster, plan.Summary, plan.Steps, plan.Notes...)
+}
+
+func checksumsFlag() cli.Flag {
+	return &cli.BoolFlag{Name: "checksums", Usage: "compare all rows once more, while writes wait"}
 }
 
 // objectNames is the value of a repeatable flag. Unlike cli.StringSlice, it keeps the commas in a function's arguments.
@@ -63,7 +227,7 @@ func (n *objectNames) String() string { return strings.Join(*n, " ") }
 
 func acceptFlag() cli.Flag {
 	return &cli.GenericFlag{
-		Name: "accept", Value: new(objectNames), Usage: "allow the object `NAME` to differ, as the plan lists it; repeatable",
+		Name: "accept", Value: new(objectNames), Usage: "allow this `OBJECT` to differ, as the plan lists it; repeatable",
 	}
 }
 

@@ -113,6 +113,9 @@ func nowFlag() cli.Flag {
 // oneOf returns the placeholder of an option that takes one of values, as its usage has it.
 func oneOf[T ~string](values ...T) string { return "`" + strings.ToLower(choices(values)) + "`" }
 
+// logicalFlag selects a copy by rows instead of by files.
+func logicalFlag(usage string) cli.Flag { return &cli.BoolFlag{Name: "logical", Usage: usage} }
+
 func takeOverFlag(usage string) cli.Flag { return &cli.BoolFlag{Name: "take-over", Usage: usage} }
 
 func allowSlotLossFlag(usage string) cli.Flag {

@@ -11,35 +11,36 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/pgctl/pgctl/backup/repository"
-	manifests "github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/provision/recovery"
 )
 
-func recoverBackupsCommand() *command {
+func recoverCommand() *command {
 	return clientCommand(&command{
-		Name: "recover", ArgsUsage: "[REPOSITORY]", Usage: "rebuild a lost installation's clusters in this one",
+		Name: "recover", ArgsUsage: "[URL]", Usage: "rebuild a lost installation's clusters in this one",
 		Description: withExamples(
 			"Reads the newest snapshot, adds its secrets and settings, and restores its clusters from their\n"+
 				"backups, with their addresses. Nothing that exists is changed, so the command can be repeated.\n"+
-				"Without a kit, give REPOSITORY and --snapshot-key, and for S3 set AWS_ACCESS_KEY_ID and\n"+
-				"AWS_SECRET_ACCESS_KEY. With a kit, these override what it says.",
-			"pgctl backup recover --kit prod-kit.age --dry-run",
-			"pgctl backup recover --kit prod-kit.age --to-time 2026-12-25T14:30:00+01:00 --wait",
-			"pgctl backup recover s3://backups/postgres --snapshot-key snapshot.key --wait"),
+				"Without a kit, give the URL of the repository and --snapshot-key-file, and for S3 set\n"+
+				"AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. With a kit, these override what it says.",
+			"pgctl system recover --kit-file prod-kit.age --dry-run",
+			"pgctl system recover --kit-file prod-kit.age --to-time 2026-12-25T14:30:00+01:00",
+			"pgctl system recover s3://backups/postgres --snapshot-key-file snapshot.key"),
+		Effect:  modifies,
+		Timeout: longWaitTimeout,
 		Flags: slices.Concat([]cli.Flag{
-			&cli.StringFlag{Name: "kit", Usage: "`FILE` that pgctl backup kit wrote"},
-			&cli.StringFlag{Name: "identity", Usage: "`FILE` with the age key of the kit, if it has no passphrase"},
+			&cli.StringFlag{Name: "kit-file", Usage: "`FILE` that pgctl system kit wrote"},
+			&cli.StringFlag{Name: "identity-file", Usage: "`FILE` with the age key of the kit, if it has no passphrase"},
 			passphraseFlag(),
-			&cli.StringFlag{Name: "to-time", Usage: "keep the commits up to this `TIME`, with its zone"},
-			&cli.StringFlag{Name: "snapshot-key", Usage: "`FILE` with the age key of the snapshots"},
+			toTimeFlag(),
+			&cli.StringFlag{Name: "snapshot-key-file", Usage: "`FILE` with the age key of the snapshots"},
 			&cli.StringFlag{Name: "snapshot", Usage: "use the snapshot `INSTALLATION[/TIME]` instead of the newest"},
-			dryRunFlag(),
-		}, s3Flags(), waitFlags(longWaitTimeout)),
-	}, recoverBackups)
+		}, s3Flags()),
+		Prints: []any{[]recovery.Recovered{}},
+	}, recoverInstallation)
 }
 
-func recoverBackups(ctx context.Context, s *session, _ []string) error {
-	target, err := manifests.ParseTarget(s.String("to-time"), "")
+func recoverInstallation(ctx context.Context, s *session, _ []string) error {
+	target, err := s.recoveryTarget()
 	if err != nil {
 		return err
 	}
@@ -58,13 +59,12 @@ func recoverBackups(ctx context.Context, s *session, _ []string) error {
 		return err
 	}
 
-	waits := s.Bool("wait") && !opts.DryRun
-	if !waits || s.format == "table" {
-		if err := s.print(items, func(w io.Writer) { printRecovered(w, items, opts.DryRun) }); err != nil {
-			return err
-		}
+	s.noteChange(slices.ContainsFunc(items, recovery.Recovered.Changed))
+	if err := s.print(items, func(w io.Writer) { printRecovered(w, items, opts.DryRun) }); err != nil {
+		return err
 	}
-	if waits {
+
+	if s.waits() {
 		if err := recovery.Await(ctx, s.waiter(), items); err != nil {
 			return err
 		}
@@ -73,7 +73,7 @@ func recoverBackups(ctx context.Context, s *session, _ []string) error {
 		}
 		s.progressf("once all is restored: write a new kit, create tokens again, and give clients the new CA")
 	} else if !opts.DryRun {
-		s.progressf("repeat this with --wait to follow the restores and see how far they got")
+		s.progressf("repeat this without --wait=false to follow the restores and see how far they got")
 	}
 	return recovery.Failure(items)
 }
@@ -81,7 +81,7 @@ func recoverBackups(ctx context.Context, s *session, _ []string) error {
 // lostInstallation returns what the kit, the flags and the environment say about the snapshots.
 func (s *session) lostInstallation() (installation string, access repository.Access, err error) {
 	keys := map[string]string{}
-	for _, flag := range []string{"identity", "snapshot-key"} {
+	for _, flag := range []string{"identity-file", "snapshot-key-file"} {
 		keys[flag], err = readFileFlag(s.Context, flag)
 		if err != nil {
 			return "", access, err
@@ -89,9 +89,9 @@ func (s *session) lostInstallation() (installation string, access repository.Acc
 	}
 
 	var kit repository.Kit
-	if path := s.String("kit"); path != "" {
+	if path := s.String("kit-file"); path != "" {
 		passphrase := func() (string, error) { return s.readPassphrase("the recovery kit", false) }
-		kit, err = repository.ReadKit(path, keys["identity"], passphrase)
+		kit, err = repository.ReadKit(path, keys["identity-file"], passphrase)
 		if err != nil {
 			return "", access, err
 		}
@@ -99,7 +99,7 @@ func (s *session) lostInstallation() (installation string, access repository.Acc
 
 	access = kit.Snapshots
 	access.URL = cmp.Or(s.Args().First(), access.URL)
-	access.Identities = cmp.Or(keys["snapshot-key"], access.Identities)
+	access.Identities = cmp.Or(keys["snapshot-key-file"], access.Identities)
 	if err := applyS3Flags(s.Context, &access); err != nil {
 		return "", access, err
 	}
@@ -110,7 +110,7 @@ func (s *session) lostInstallation() (installation string, access repository.Acc
 
 	if access.URL == "" || access.Identities == "" {
 		return "", access, usageError("the repository of the snapshots and their key are required").
-			WithHint("give a --kit that was written after snapshot_repository was set, or REPOSITORY and --snapshot-key")
+			WithHint("give a --kit-file that was written after snapshot_repository was set, or URL and --snapshot-key-file")
 	}
 	return kit.Installation, access, nil
 }
@@ -118,7 +118,7 @@ func (s *session) lostInstallation() (installation string, access repository.Acc
 func printRecovered(w io.Writer, items []recovery.Recovered, dryRun bool) {
 	fmt.Fprintln(w, "KIND\tNAME\tOUTCOME\tDETAIL")
 	for _, i := range items {
-		if dryRun && (i.Outcome == recovery.Created || i.Outcome == recovery.Listed) {
+		if dryRun && i.Changed() {
 			i.Outcome = "would be " + i.Outcome
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", i.Kind, i.Name, i.Outcome, orDash(i.Detail))

@@ -82,7 +82,9 @@ func clientGroup() *command {
 }
 
 func migrationGroup() *command {
-	return group("migration", "import a running PostgreSQL, and cut over to it", importCommand(), cutoverCommand())
+	return group("migration", "import a running PostgreSQL, and cut over to it",
+		importCommand(), migrationRetryCommand(), migrationCutoverCommand(), migrationRollbackCommand(),
+		migrationFinishCommand(), migrationAbortCommand())
 }
 
 func manifestGroup() *command {
@@ -97,7 +99,7 @@ func accessGroup() *command {
 
 func systemGroup() *command {
 	return group("system", "upgrade or recover pgctl; settings, webhooks, virtual IPs, DNS, Kubernetes, Raft",
-		systemUpgradeCommand(), systemRollbackCommand(),
+		systemUpgradeCommand(), systemRollbackCommand(), kitCommand(), recoverCommand(),
 		settingGroup(), webhookGroup(), vipGroup(), dnsGroup(), kubeGroup(), raftGroup(), debugGroup())
 }
 

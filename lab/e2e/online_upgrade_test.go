@@ -93,6 +93,7 @@ func (u *onlineUpgrade) cutOver(flags ...string) {
 	u.t.Helper()
 	awaitReady(u.t, u.name, "upgrade", "cutover")
 	mustRun(u.t, append([]string{"upgrade", "cutover", u.name, "--yes"}, flags...)...)
+	wantOutput(u.t, mustRun(u.t, "upgrade", "cutover", u.name), "has been cut over already")
 	u.expectVersion(u.to)
 }
 
@@ -122,7 +123,7 @@ func (u *onlineUpgrade) expectVersion(major int) {
 
 func (u *onlineUpgrade) discard() {
 	u.t.Helper()
-	mustRun(u.t, "upgrade", "discard", u.name, "--confirm", u.name, "--wait=false")
+	mustRun(u.t, "upgrade", "discard", u.name, "--confirm", u.name)
 	awaitMigration(u.t, u.name, "the upgrade ends", func(m *model.Migration) bool { return m == nil })
 	waitForResult(u.t, u.superuser(u.name), countLeftovers, "0")
 	// The primary samples its slots once a second. Until then, a switchover is refused for fear of losing them.

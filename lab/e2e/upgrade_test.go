@@ -156,7 +156,7 @@ func TestMajorUpgrade(t *testing.T) {
 	waitForResult(t, direct, majorVersion, "16")
 	waitForResult(t, direct, countNumbers, "100 up to 100")
 	apply(t, atVersion(text, 16))
-	mustRun(t, "upgrade", "discard", s.name, "--confirm", s.name, "--wait=false")
+	mustRun(t, "upgrade", "discard", s.name, "--confirm", s.name)
 	eventually(t, "the kept data is deleted", func() (bool, string) {
 		n := instanceFiles(t, s.name, "*.replaced/pgdata")
 		return n == 0, fmt.Sprint(n, " directories remain")

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -15,13 +16,17 @@ import (
 	"github.com/pgctl/pgctl/backup/repository"
 	"github.com/pgctl/pgctl/backup/restore"
 	"github.com/pgctl/pgctl/internal/untrusted"
-	manifests "github.com/pgctl/pgctl/manifest"
+	"github.com/pgctl/pgctl/model"
 )
+
+func endpointFlag() cli.Flag {
+	return &cli.StringFlag{Name: "endpoint", Usage: "`URL` of an S3 service other than AWS"}
+}
 
 func s3Flags() []cli.Flag {
 	return []cli.Flag{
-		&cli.StringFlag{Name: "endpoint", Usage: "`URL` of an S3 service other than AWS"},
-		&cli.StringFlag{Name: "region", Usage: "`NAME` of the bucket's region"},
+		endpointFlag(),
+		&cli.StringFlag{Name: "region", Usage: "`REGION` of the bucket"},
 		&cli.StringFlag{Name: "s3-ca", Usage: "`FILE` with the certificates that verify the S3 service"},
 	}
 }
@@ -45,40 +50,35 @@ func readFileFlag(c *cli.Context, flag string) (string, error) {
 
 func extractCommand() *command {
 	return &command{
-		Name: "extract", ArgsUsage: "REPOSITORY NAME[/UID] DIR", Usage: "turn a backup into a plain data directory",
+		Name: "extract", ArgsUsage: "URL CLUSTER[/UID] DIR", Usage: "turn a backup into a plain data directory",
 		Description: withExamples(
-			"Needs only the repository: no daemon, installation or PostgreSQL. DIR must be empty or new.\n"+
+			"Needs only the repository at URL: no daemon, installation or PostgreSQL. DIR must be empty or new.\n"+
 				"For S3, set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.",
-			"pgctl backup extract /mnt/backups/pgctl shop /restore --key backup.key --all-wal",
+			"pgctl backup extract /mnt/backups/pgctl shop /restore --backup-key-file backup.key --all-wal",
 			"pgctl backup extract /mnt/backups/pgctl shop /restore --to-time 2026-12-25T14:30:00+01:00"),
-		Flags: append([]cli.Flag{
-			&cli.StringFlag{Name: "backup", Usage: "`ID` of the backup, instead of the newest that is not bad"},
+		Flags: slices.Concat(recoveryFlags(), []cli.Flag{
 			&cli.BoolFlag{Name: "all-wal", Usage: "add all later WAL, instead of stopping at the end of the backup"},
-			&cli.StringFlag{Name: "to-time", Usage: "keep the commits up to this `TIME`, with its zone"},
-			&cli.StringFlag{Name: "to-lsn", Usage: "keep the WAL before this `LSN`"},
-			&cli.BoolFlag{Name: "salvage", Usage: "if blocks are lost, restore the rest and name the affected tables"},
-			&cli.StringFlag{Name: "key", Usage: "`FILE` with the age key of the backups"},
-			outputFlag(),
-		}, s3Flags()...),
-		Run: extractBackup,
+			&cli.StringFlag{Name: "backup-key-file", Usage: "`FILE` with the age key of the backups"},
+		}, s3Flags()),
+		Prints: []any{restore.Extracted{}},
+		Run:    extractBackup,
 	}
 }
 
 func extractBackup(ctx context.Context, s *session, args []string) error {
-	key, err := readFileFlag(s.Context, "key")
+	key, err := readFileFlag(s.Context, "backup-key-file")
 	if err != nil {
 		return err
 	}
 
-	target, err := manifests.ParseTarget(s.String("to-time"), s.String("to-lsn"))
+	t, err := s.recoveryTarget()
 	if err != nil {
 		return err
 	}
+	target := model.Clone{Time: t.Time, LSN: t.LSN, Backup: t.Backup, Salvage: t.Salvage}
 	if target.HasTarget() && s.Bool("all-wal") {
 		return usageError("--all-wal cannot be combined with --to-time or --to-lsn")
 	}
-	target.Backup = s.String("backup")
-	target.Salvage = s.Bool("salvage")
 
 	x := restore.Extraction{
 		Path:   args[1],

@@ -1,0 +1,145 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/client"
+	"github.com/pgctl/pgctl/model"
+)
+
+func importCommand() *command {
+	return clientCommand(&command{
+		Name: "import", ArgsUsage: "NEW-CLUSTER", Usage: "copy a running PostgreSQL into a new cluster",
+		Description: withExamples(
+			"Checks the source, shows the manifest and what will be created on the source, and asks. The new\n"+
+				"cluster follows the source, which keeps serving, until the cutover. The role's password comes from\n"+
+				"PGPASSWORD, ~/.pgpass or a prompt, and is stored as a secret. Without --logical, the role must be a\n"+
+				"superuser, and the major version and C library must match the hosts'.",
+			"pgctl migration import shop --from postgres://postgres@old-db",
+			"pgctl migration import shop --from 'host=pg1,pg2,pg3 user=postgres' --team acme --dry-run",
+			"pgctl migration import shop --from postgres://admin@managed-db --logical --postgres-version 18"),
+		Effect:  disrupts,
+		Timeout: longWaitTimeout,
+		Flags: []cli.Flag{
+			&cli.StringFlag{Name: "from", Usage: "connection string or URI (`DSN`) with all hosts of the source"},
+			teamFlag("`TEAM` that owns the cluster"),
+			&cli.IntFlag{Name: "instances", Value: 3, Usage: "`NUMBER` of instances"},
+			&cli.StringFlag{Name: "volume-size", Usage: "`SIZE` of each instance, such as 50Gi (default: twice the source)"},
+			allowCollationChangeFlag("accept another version of the C library"),
+			logicalFlag("use logical replication: any PostgreSQL from 12 on, and no superuser"),
+			&cli.IntFlag{
+				Name: "postgres-version", Usage: "with --logical: major `VERSION`", DefaultText: "the newest installed",
+			},
+			repeatable(databaseFlag("with --logical: import only this `DATABASE`")),
+			&cli.StringSliceFlag{Name: "skip-extension", Usage: "with --logical: leave out this `EXTENSION`"},
+		},
+		Prints: []any{api.ImportPlan{}},
+	}, importCluster)
+}
+
+func importCluster(ctx context.Context, s *session, args []string) error {
+	name := args[0]
+	request, err := s.importRequest(name)
+	if err != nil {
+		return err
+	}
+	plan, err := s.api.PlanImport(ctx, request)
+	if err != nil {
+		return err
+	}
+
+	if plan.Exists {
+		err = s.print(plan, func(w io.Writer) { fmt.Fprintf(w, "cluster %s imports %s already\n", name, plan.Source) })
+	} else {
+		err = s.startImport(ctx, request, plan)
+	}
+	if err != nil || s.Bool("dry-run") {
+		return err
+	}
+	if err := s.followLast(ctx, name, model.OpClone, model.OpCopy); err != nil {
+		return err
+	}
+
+	next := "continue with pgctl migration cutover " + name + " --await-shutdown"
+	if request.Logical {
+		next = "stop the source's writers and run pgctl migration cutover " + name
+	}
+	s.progressf("%s: once pgctl status %s is healthy, %s", name, name, next)
+	return nil
+}
+
+func (s *session) importRequest(name string) (api.ImportRequest, error) {
+	if s.String("from") == "" {
+		return api.ImportRequest{}, usageError("--from DSN is required")
+	}
+	source, credentials, err := client.ParseSource(s.String("from"))
+	if err != nil {
+		return api.ImportRequest{}, err
+	}
+
+	if credentials[api.SourcePasswordKey] == "" {
+		s.slowNotice.Stop()
+		prompt := "Password of " + credentials[api.SourceUsernameKey] + " on the source: "
+		credentials[api.SourcePasswordKey], err = terminalPrompter{}.Secret(prompt)
+		if err != nil {
+			return api.ImportRequest{}, model.AsError(err).WithHint("set PGPASSWORD, or add the source to ~/.pgpass")
+		}
+	}
+
+	return api.ImportRequest{
+		Name:                 name,
+		Team:                 s.String("team"),
+		Instances:            s.Int("instances"),
+		Standby:              source,
+		Credentials:          credentials,
+		VolumeSize:           s.String("volume-size"),
+		AllowCollationChange: s.Bool("allow-collation-change"),
+		Logical:              s.Bool("logical"),
+		Version:              s.Int("postgres-version"),
+		Databases:            s.StringSlice("database"),
+		SkipExtensions:       s.StringSlice("skip-extension"),
+	}, nil
+}
+
+func (s *session) startImport(ctx context.Context, request api.ImportRequest, plan api.ImportPlan) error {
+	if _, err := s.api.Apply(ctx, "import", []byte(plan.Manifest), true); err != nil {
+		return err
+	}
+
+	if err := s.print(plan, func(w io.Writer) { printImportPlan(w, plan) }); err != nil || s.endsWithPlan() {
+		return err
+	}
+	if err := s.confirm("change the source as listed, and copy it"); err != nil {
+		return err
+	}
+
+	secret := api.Secret{Owner: model.Owner(request.Team), Name: plan.Secret, Data: map[string][]byte{}}
+	for key, value := range request.Credentials {
+		secret.Data[key] = []byte(value)
+	}
+	if _, err := s.api.PutSecrets(ctx, []api.Secret{secret}, false); err != nil {
+		return err
+	}
+
+	s.noteChange(true)
+	_, err := s.api.Apply(ctx, "import", []byte(plan.Manifest), false)
+	return err
+}
+
+// printImportPlan prints the manifest with the rest as comments, so that the output can be applied.
+func printImportPlan(w io.Writer, plan api.ImportPlan) {
+	fmt.Fprintf(w, "# source: PostgreSQL %s at %s, %s\n", plan.Version, plan.Source, model.FormatBytes(plan.Bytes))
+	for _, text := range plan.Creates {
+		fmt.Fprintf(w, "# creates on the source: %s\n", text)
+	}
+	fmt.Fprintf(w, "# stores the credentials in secret %s\n", plan.Secret)
+	for _, text := range plan.Warnings {
+		fmt.Fprintf(w, "# warning: %s\n", text)
+	}
+	fmt.Fprint(w, plan.Manifest)
+}

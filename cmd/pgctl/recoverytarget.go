@@ -1,0 +1,53 @@
+package main
+
+import (
+	"github.com/urfave/cli/v2"
+
+	"github.com/pgctl/pgctl/api"
+	manifests "github.com/pgctl/pgctl/manifest"
+)
+
+// recoveryFlags returns the options that session.recoveryTarget reads, other than beforeFlag.
+func recoveryFlags() []cli.Flag {
+	return []cli.Flag{
+		toTimeFlag(),
+		&cli.StringFlag{Name: "to-lsn", Usage: "keep the WAL before this `LSN`"},
+		&cli.StringFlag{Name: "backup", Usage: "begin with this base `BACKUP` instead of choosing one"},
+		&cli.BoolFlag{Name: "salvage", Usage: "if blocks are lost, restore the rest and name the affected tables"},
+	}
+}
+
+func toTimeFlag() cli.Flag {
+	return &cli.StringFlag{Name: "to-time", Usage: "keep the commits up to this `TIME`, with its zone"}
+}
+
+func beforeFlag() cli.Flag {
+	return &cli.StringFlag{Name: "before", Usage: "stop just before this `CHANGE`, which pgctl undo lists"}
+}
+
+// recoveryTarget returns the point to which the command restores. It fails if any option is empty.
+func (s *session) recoveryTarget() (api.RecoveryTarget, error) {
+	if err := s.refuseEmptyOptions(); err != nil {
+		return api.RecoveryTarget{}, err
+	}
+
+	point, err := manifests.ParseTarget(s.String("to-time"), s.String("to-lsn"))
+	return api.RecoveryTarget{
+		Time:    point.Time,
+		LSN:     point.LSN,
+		Before:  s.String("before"),
+		Backup:  s.String("backup"),
+		Salvage: s.Bool("salvage"),
+	}, err
+}
+
+// refuseEmptyOptions keeps an unset variable in a script from selecting other data, or from leaving a clone unmasked.
+func (s *session) refuseEmptyOptions() error {
+	for _, flag := range s.command.Flags {
+		f, isString := flag.(*cli.StringFlag)
+		if isString && len(f.EnvVars) == 0 && s.IsSet(f.Name) && s.String(f.Name) == "" {
+			return usageError("--%s needs a value", f.Name)
+		}
+	}
+	return nil
+}
