@@ -324,7 +324,11 @@ func (q *warnLimiter) warn(log *slog.Logger, message, peer string, err error) {
 	if splitErr != nil {
 		host = peer
 	}
-	key := message + host + err.Error()
+	cause := err
+	if op, ok := errors.AsType[*net.OpError](err); ok { // its text has the port, which differs each time
+		cause = op.Err
+	}
+	key := message + host + cause.Error()
 
 	q.mu.Lock()
 	defer q.mu.Unlock()
