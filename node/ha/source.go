@@ -8,6 +8,9 @@ import "github.com/pgctl/pgctl/model"
 type SourceCache struct {
 	Source  *Source // the latest valid response, or nil
 	settled bool    // the instance is detached and has replayed all local WAL
+
+	epoch    model.Epoch // of the last Lookup
+	upstream model.Incarnation
 }
 
 // Lookup sets v.Source if the cached value is usable. refresh tells the caller to request a new one, and
@@ -19,6 +22,11 @@ func (s *SourceCache) Lookup(v *InstanceView) (refresh, discard bool) {
 	streaming := own.Upstream == name
 	if settled := detached && own.ReplayDone; settled != s.settled {
 		s.settled, s.Source, discard = settled, nil, true // an earlier response may predate received WAL
+	}
+	if l.Epoch != s.epoch || upstream != s.upstream { // a request to a dead primary must not hold up that to the next
+		s.epoch = l.Epoch
+		s.upstream = upstream
+		discard = true
 	}
 	if upstream == "" || !detached && !streaming {
 		s.Source = nil

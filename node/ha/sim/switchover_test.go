@@ -39,3 +39,38 @@ func TestSwitchoverWaitsForLateTarget(t *testing.T) {
 		}
 	}
 }
+
+// The former primary is still asking the target for its history when that dies, and the next primary needs it to open.
+func TestRequestToDeadPrimaryDoesNotDelayFailover(t *testing.T) {
+	const target, tick = 2, 10 * time.Millisecond
+	for seed := range uint64(40) {
+		o := Options{Seed: seed, Instances: 3, Acks: 1, ReplayBatch: 100, SlowReloadOdds: 1000}
+		o.WriteInterval = 40 * time.Millisecond
+		o.FaultInterval = time.Hour
+		w := New(o)
+		w.Run(w.now + 20*time.Second)
+		if w.raft.leader == target {
+			continue
+		}
+		runUntil := func(epoch model.Epoch, phase model.Phase) {
+			for deadline := w.now + time.Minute; w.now < deadline; w.Run(w.now + tick) {
+				if l := w.raft.latest().leadership; l.Epoch == epoch && l.Phase == phase {
+					return
+				}
+			}
+			t.Fatalf("seed %d: epoch %d is never %s", seed, epoch, phase)
+		}
+
+		w.switchOverTo(target)
+		runUntil(2, model.Steady)
+		w.Run(w.now + time.Duration(seed)*5*tick)
+		w.powerOff(target)
+		runUntil(3, model.Promoting)
+		elected := w.now
+		runUntil(3, model.Steady)
+
+		if took := w.now - elected; took > sourceTimeout/2 || w.Violation() != "" {
+			t.Errorf("seed %d: the promotion took %s; violation: %q", seed, took, w.Violation())
+		}
+	}
+}
