@@ -144,7 +144,7 @@ func (l *hostile) measureFailovers() (gaps []time.Duration) {
 		l.must(err)
 		for _, i := range detail.Instances {
 			if primary, _ := harness.Primary(detail); i.Host == host.Name && i.Name != primary {
-				l.pgctl("", "switchover", "bank", "--to", i.Name, "--yes", "--wait=false")
+				l.pgctl("", "switchover", "bank", "--to", i.Name, "--yes")
 			}
 		}
 		awaitBank()
