@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"strings"
 
@@ -18,11 +19,12 @@ func hostDrainCommand() *command {
 		Description: withExamples(
 			"Clones each instance to another host before removing it; primaries switch over. The old\n"+
 				"data directories are kept. If no host can take an instance, it stays and pgctl status\n"+
-				"shows the reason. A switchover waits for the cluster's maintenance window; the exit status is then 11.",
+				"shows the reason. A switchover waits for the cluster's maintenance window.\n"+
+				"In both cases the exit status is 11.",
 			"pgctl host drain db-3",
 			"pgctl host drain db-3 --now --yes"),
 		Effect:  disrupts,
-		Timeout: defaultWaitTimeout,
+		Timeout: longWaitTimeout,
 		Flags:   []cli.Flag{nowFlag()},
 		Prints:  []any{api.ChangeResult{}},
 	}, drainHost)
@@ -41,14 +43,7 @@ func hostUndrainCommand() *command {
 
 func drainHost(ctx context.Context, s *session, args []string) error {
 	host := args[0]
-	if prediction, err := s.api.WhatIf(ctx, host, ""); err == nil { // a drain must work during an outage too
-		for _, c := range prediction.Losses[0].Clusters {
-			if c.NoRoom != "" {
-				s.progressf("warning: %s has no room on another host: %s", c.Name, c.NoRoom)
-			}
-		}
-	}
-
+	noRoom := s.clustersWithoutRoom(ctx, host)
 	out, err := s.request(ctx, change{
 		effect: "move all instances off " + host + ", and disrupt connected applications with each switchover",
 		send:   func(ctx context.Context) (api.ChangeResult, error) { return s.api.Drain(ctx, host) },
@@ -61,26 +56,63 @@ func drainHost(ctx context.Context, s *session, args []string) error {
 		return err
 	}
 
-	switch {
-	case len(postponed) == 0:
-	case s.Bool("now"):
-		if err := s.startSwitchovers(ctx, postponed, out.Changed); err != nil {
+	waiting := slices.Sorted(maps.Keys(postponed))
+	if !s.Bool("now") {
+		for _, cluster := range waiting {
+			s.progressf("%s: the switchover %s; use --now to override", cluster, postponed[cluster].Message)
+		}
+	} else if len(waiting) > 0 {
+		if err := s.startSwitchovers(ctx, waiting, out.Changed); err != nil {
 			return err
 		}
-	case s.waits():
-		return model.Pendingf("the drain of %s waits for the maintenance window of %s",
-			host, strings.Join(postponed, ", ")).
-			WithHint("it continues by itself; to switch over at once, run pgctl host drain %s --now", host)
 	}
 
 	if !s.waits() {
 		return nil
 	}
-	return s.waiter().Drained(ctx, host, out.Index)
+	return s.waiter().Drained(ctx, host, out.Index, func(ctx context.Context, remaining []api.ClusterSummary) error {
+		return s.checkDrain(ctx, host, remaining, noRoom)
+	})
+}
+
+// clustersWithoutRoom warns of the clusters whose instance on host no other host can take, and returns them.
+func (s *session) clustersWithoutRoom(ctx context.Context, host string) (clusters []string) {
+	prediction, err := s.api.WhatIf(ctx, host, "")
+	if err != nil { // a drain must work during an outage too
+		return nil
+	}
+
+	for _, c := range prediction.Losses[0].Clusters {
+		if c.NoRoom != "" {
+			s.progressf("warning: %s has no room on another host: %s", c.Name, c.NoRoom)
+			clusters = append(clusters, c.Name)
+		}
+	}
+	return clusters
+}
+
+// checkDrain fails with model.ErrPending if a drain cannot end before a window opens or somebody makes room.
+func (s *session) checkDrain(ctx context.Context, host string, left []api.ClusterSummary, noRoom []string) error {
+	postponed, err := s.postponedSwitchovers(ctx, host)
+	if err != nil {
+		return err
+	}
+	if len(postponed) > 0 && !s.Bool("now") {
+		return model.Pendingf("the drain of %s waits for the maintenance window of %s",
+			host, strings.Join(slices.Sorted(maps.Keys(postponed)), ", ")).
+			WithHint("it continues by itself; to switch over at once, run pgctl host drain %s --now", host)
+	}
+
+	moves := func(c api.ClusterSummary) bool { return len(c.Hosts) > c.Instances || !slices.Contains(noRoom, c.Name) }
+	if slices.ContainsFunc(left, moves) {
+		return nil
+	}
+	return model.Pendingf("the drain of %s waits for room for %s", host, strings.Join(noRoom, ", ")).
+		WithHint("it continues when a host is added; pgctl host undrain %s ends it", host)
 }
 
 // postponedSwitchovers returns the clusters that have their primary on host and are outside their maintenance window.
-func (s *session) postponedSwitchovers(ctx context.Context, host string) (clusters []string, err error) {
+func (s *session) postponedSwitchovers(ctx context.Context, host string) (map[string]*model.Wait, error) {
 	all, err := s.api.Statuses(ctx, client.ReadOptions{})
 	if err != nil {
 		return nil, err
@@ -90,16 +122,12 @@ func (s *session) postponedSwitchovers(ctx context.Context, host string) (cluste
 		return nil, err
 	}
 
+	clusters := map[string]*model.Wait{}
 	for _, c := range all.Clusters {
 		isHere := func(h api.HostDetail) bool { return h.Name == host && slices.Contains(h.Instances, c.Primary) }
 		wait := c.Maintenance.WindowWait()
-		if wait == nil || !slices.ContainsFunc(hosts.Hosts, isHere) {
-			continue
-		}
-
-		clusters = append(clusters, c.Name)
-		if !s.Bool("now") {
-			s.progressf("%s: the switchover %s; use --now to override", c.Name, wait.Message)
+		if wait != nil && slices.ContainsFunc(hosts.Hosts, isHere) {
+			clusters[c.Name] = wait
 		}
 	}
 	return clusters, nil

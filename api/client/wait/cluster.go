@@ -133,11 +133,16 @@ func (w Waiter) ForElection(ctx context.Context, name string) {
 }
 
 // Drained waits until a host that was drained at the given store index has no instances other than those of deleted
-// clusters, whose data is only retained. It fails like [Waiter.Until]; the drain then continues.
-func (w Waiter) Drained(ctx context.Context, host string, index uint64) error {
+// clusters, whose data is only retained. It fails like [Waiter.Until], or if check does for the
+// clusters that are left; the drain then continues.
+func (w Waiter) Drained(
+	ctx context.Context, host string, index uint64, check func(context.Context, []api.ClusterSummary) error,
+) error {
+	w.interval = time.Second
 	return w.Until(ctx, "", index-1, func(ctx context.Context) (bool, string, error) {
 		all, err := w.Client.Clusters(ctx, client.ReadOptions{})
 		var remaining, deleted []string
+		var left []api.ClusterSummary
 		for _, c := range all.Clusters {
 			if !slices.Contains(c.Hosts, host) {
 				continue
@@ -146,7 +151,11 @@ func (w Waiter) Drained(ctx context.Context, host string, index uint64) error {
 				deleted = append(deleted, c.Name)
 			} else {
 				remaining = append(remaining, c.Name)
+				left = append(left, c)
 			}
+		}
+		if len(left) > 0 {
+			err = check(ctx, left)
 		}
 
 		done := all.Index >= index && len(remaining) == 0
