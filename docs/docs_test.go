@@ -3,9 +3,7 @@
 package docs_test
 
 import (
-	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -23,7 +21,6 @@ var (
 	link    = regexp.MustCompile(`\]\(([^)\s]+)\)`)
 	heading = regexp.MustCompile(`(?m)^#+ (.*)$`)
 	target  = regexp.MustCompile(`(?m)^([a-z-]+):`)
-	option  = regexp.MustCompile(`(?:^|[\s,])(--?[a-zA-Z][a-zA-Z0-9-]*)`)
 )
 
 // commands returns the command lines in a page, with comments removed and continuation lines joined.
@@ -48,96 +45,15 @@ func commands(text string) []string {
 	return found
 }
 
-// helpFunc returns the output of `pgctl PATH --help`, or of `pgctl help --all` for an empty path.
-type helpFunc func(path []string) (string, error)
-
-// section returns the lines of a help text under all headings that end in suffix. For example, "OPTIONS:"
-// also matches "GLOBAL OPTIONS:".
-func section(text, suffix string) []string {
-	var lines []string
-	inSection := false
-	for line := range strings.Lines(text) {
-		line = strings.TrimRight(line, "\n")
-		switch {
-		case strings.HasSuffix(line, ":") && !strings.HasPrefix(line, " "):
-			inSection = strings.HasSuffix(line, suffix)
-		case inSection:
-			lines = append(lines, strings.TrimSpace(line))
-		}
-	}
-	return lines
-}
-
-// subcommands returns the command names and aliases listed in a help text.
-func subcommands(text string) []string {
-	var names []string
-	for _, line := range section(text, "COMMANDS:") {
-		list, _, _ := strings.Cut(line, "  ")
-		for name := range strings.SplitSeq(list, ", ") {
-			if name != "" && !strings.HasSuffix(name, ":") {
-				names = append(names, name)
-			}
-		}
-	}
-	return names
-}
-
-// checkPgctl describes the first unknown subcommand or option in a pgctl command line, or returns "".
-func checkPgctl(line string, getHelp helpFunc) string {
-	words := strings.Fields(line)[1:]
-	global, err := getHelp(nil)
-	if err != nil {
-		return err.Error()
-	}
-	var path []string
-	text := global
-	for len(words) > 0 && !strings.HasPrefix(words[0], "-") {
-		names := subcommands(text)
-		if !slices.Contains(names, words[0]) {
-			takesArgument := strings.Contains(text, "[command options] [")
-			if len(names) > 0 && !takesArgument {
-				return fmt.Sprintf("no command %q under %q; available: %s",
-					words[0], strings.Join(append([]string{"pgctl"}, path...), " "), strings.Join(names, ", "))
-			}
-			break
-		}
-		path = append(path, words[0])
-		words = words[1:]
-		text, err = getHelp(path)
-		if err != nil {
-			return err.Error()
-		}
-	}
-	var known []string
-	for _, line := range append(section(text, "OPTIONS:"), section(global, "OPTIONS:")...) {
-		names, _, _ := strings.Cut(line, "  ")
-		for _, match := range option.FindAllStringSubmatch(names, -1) {
-			known = append(known, match[1])
-		}
-	}
-	for _, word := range words {
-		if word == "--" || word == "|" || word == ">" {
-			break
-		}
-		name, _, _ := strings.Cut(word, "=")
-		if strings.HasPrefix(name, "-") && name != "-" && !slices.Contains(known, name) {
-			return fmt.Sprintf("%s has no option %s; available: %s",
-				strings.Join(path, " "), name, strings.Join(known, " "))
-		}
-	}
-	return ""
-}
-
-// checkCommand returns why a documented command line is invalid, or "". Third-party commands are not checked.
-func checkCommand(line, makefile string, getHelp helpFunc) string {
+// checkCommand returns why a documented command line is invalid, or "". Third-party commands are not checked,
+// and TestPrintedCommandsParse checks those of pgctl.
+func checkCommand(line, makefile string) string {
 	words := strings.Fields(line)
 	exists := func(path string) bool {
 		_, err := os.Stat(filepath.Join(root, path))
 		return err == nil
 	}
 	switch {
-	case words[0] == "pgctl" || words[0] == "bin/pgctl":
-		return checkPgctl(line, getHelp)
 	case words[0] == "make":
 		for _, name := range words[1:] {
 			if strings.Contains(name, "=") {
@@ -176,36 +92,13 @@ func pages(t *testing.T) map[string]string {
 }
 
 func TestCommandsExist(t *testing.T) {
-	binary := filepath.Join(t.TempDir(), "pgctl")
-	build := exec.Command("go", "build", "-buildvcs=false", "-o", binary, "./cmd/pgctl")
-	build.Dir = root
-	build.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if output, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, output)
-	}
-	helpTexts := map[string]string{}
-	getHelp := func(path []string) (string, error) {
-		key := strings.Join(path, " ")
-		if _, cached := helpTexts[key]; !cached {
-			args := append(slices.Clone(path), "--help")
-			if len(path) == 0 {
-				args = []string{"help", "--all"}
-			}
-			output, err := exec.Command(binary, args...).CombinedOutput()
-			if err != nil {
-				return "", fmt.Errorf("pgctl %s --help: %w\n%s", key, err, output)
-			}
-			helpTexts[key] = string(output)
-		}
-		return helpTexts[key], nil
-	}
 	makefile, err := os.ReadFile(filepath.Join(root, "Makefile"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	for name, text := range pages(t) {
 		for _, line := range commands(text) {
-			if problem := checkCommand(line, string(makefile), getHelp); problem != "" {
+			if problem := checkCommand(line, string(makefile)); problem != "" {
 				t.Errorf("%s: %s\n\t%s", name, line, problem)
 			}
 		}
@@ -250,29 +143,13 @@ func checkLink(dir, page, to string) string {
 }
 
 func TestInvalidCommandsAndLinksAreDetected(t *testing.T) {
-	helpTexts := map[string]string{
-		"": "NAME:\n   pgctl\n\nCOMMANDS:\n   show, s  one cluster\n   help, h  this\n\n" +
-			"   playground:\n     dev  three hosts\n\nGLOBAL OPTIONS:\n   --output value, -o value  as\n",
-		"show":   "NAME:\n   pgctl show\n\nOPTIONS:\n   --wait  until it --exists\n",
-		"dev":    "COMMANDS:\n   up  start\n",
-		"dev up": "NAME:\n   pgctl dev up\n",
-	}
-	getHelp := func(path []string) (string, error) { return helpTexts[strings.Join(path, " ")], nil }
 	for line, problem := range map[string]string{
-		"pgctl show shop":              "",
-		"pgctl show shop -o json":      "",
-		"pgctl show --wait shop":       "",
-		"pgctl show shop -- --exists":  "",
-		"pgctl show shop --exists":     "no option --exists",
-		"pgctl dev up":                 "",
-		"pgctl dev down":               "no command \"down\"",
-		"pgctl shwo shop":              "no command \"shwo\"",
 		"make all":                     "",
 		"make every X=1":               "no target every",
 		"scripts/no-such":              "does not exist",
 		"curl http://127.0.0.1/ --now": "",
 	} {
-		got := checkCommand(line, "all: other\n", getHelp)
+		got := checkCommand(line, "all: other\n")
 		if (problem == "" && got != "") || !strings.Contains(got, problem) {
 			t.Errorf("%s: got %q, want %q", line, got, problem)
 		}

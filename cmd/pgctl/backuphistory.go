@@ -37,9 +37,6 @@ func pruneBackupsCommand() *command {
 
 func pruneBackups(ctx context.Context, s *session, args []string) error {
 	name := args[0]
-	if err := s.refuseEmptyOptions(); err != nil {
-		return err
-	}
 	before, err := manifests.ParseTarget(s.String("ended-before"), "")
 	if err != nil {
 		return err

@@ -94,6 +94,7 @@ func devLogsCommand() *command {
 			"pgctl dev logs dev-1 -f"),
 		Flags: []cli.Flag{
 			followFlag(),
+			sinceFlag(""),
 			devDirFlag(),
 		},
 		Prints: []any{dev.LogLine{}},
@@ -415,7 +416,19 @@ func devLogs(ctx context.Context, s *session, p *dev.Playground, args []string) 
 		hosts = []dev.Host{h}
 	}
 
+	var since time.Time
+	if s.IsSet("since") {
+		var err error
+		since, err = model.ParsePastTime(s.String("since"), "since", time.Now())
+		if err != nil {
+			return err
+		}
+	}
+
 	return dev.CopyLogs(ctx, hosts, s.Bool("follow"), func(line dev.LogLine) error {
+		if line.Before(since) {
+			return nil
+		}
 		if s.format != "table" {
 			return s.printEntry(line, nil)
 		}

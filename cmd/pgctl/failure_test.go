@@ -68,7 +68,7 @@ func TestFailureOfAJobReachesJSON(t *testing.T) {
 		}
 
 		var stderr bytes.Buffer
-		wait := exec.Command("pgctl", "operations", "wait", fmt.Sprint(op.ID), "-o", "json")
+		wait := exec.Command("pgctl", "operation", "wait", fmt.Sprint(op.ID), "-o", "json")
 		wait.Env = []string{
 			"HOME=" + t.TempDir(), "PGCTL_ADDRESS=" + cfg.Addresses[0],
 			"PGCTL_CA=" + cfg.CA, "PGCTL_CERT=" + cfg.Cert, "PGCTL_KEY=" + cfg.Key,

@@ -25,12 +25,8 @@ func beforeFlag() cli.Flag {
 	return &cli.StringFlag{Name: "before", Usage: "stop just before this `CHANGE`, which pgctl undo lists"}
 }
 
-// recoveryTarget returns the point to which the command restores. It fails if any option is empty.
+// recoveryTarget returns the point to which the command restores.
 func (s *session) recoveryTarget() (api.RecoveryTarget, error) {
-	if err := s.refuseEmptyOptions(); err != nil {
-		return api.RecoveryTarget{}, err
-	}
-
 	point, err := manifests.ParseTarget(s.String("to-time"), s.String("to-lsn"))
 	return api.RecoveryTarget{
 		Time:    point.Time,
@@ -39,15 +35,4 @@ func (s *session) recoveryTarget() (api.RecoveryTarget, error) {
 		Backup:  s.String("backup"),
 		Salvage: s.Bool("salvage"),
 	}, err
-}
-
-// refuseEmptyOptions keeps an unset variable in a script from selecting other data, or from leaving a clone unmasked.
-func (s *session) refuseEmptyOptions() error {
-	for _, flag := range s.command.Flags {
-		f, isString := flag.(*cli.StringFlag)
-		if isString && len(f.EnvVars) == 0 && s.IsSet(f.Name) && s.String(f.Name) == "" {
-			return usageError("--%s needs a value", f.Name)
-		}
-	}
-	return nil
 }

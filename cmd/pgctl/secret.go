@@ -33,7 +33,7 @@ func secretSetCommand() *command {
 		Effect:  destroys,
 		Timeout: time.Minute,
 		Flags: append(secretOwnerFlags(), &cli.StringSliceFlag{
-			Name: "from-file", Usage: "read a value from a file, given as `KEY=PATH`; - is standard input",
+			Name: "from-file", Usage: "read a value from a file, given as `KEY=FILE`; - is standard input",
 		}),
 		Prints: []any{[]api.SecretPlan{}},
 	}, setSecret)
@@ -93,7 +93,7 @@ func setSecret(ctx context.Context, s *session, args []string) (err error) {
 	for i, pair := range slices.Concat(literals, s.StringSlice("from-file")) {
 		key, value, ok := strings.Cut(pair, "=")
 		if _, duplicate := secret.Data[key]; !ok || duplicate { // not quoted: it may be a value
-			return usageError("give each key once, as KEY=VALUE or --from-file KEY=PATH")
+			return usageError("give each key once, as KEY=VALUE or --from-file KEY=FILE")
 		}
 		secret.Data[key] = []byte(value)
 		if i >= len(literals) {

@@ -31,6 +31,7 @@ func version() string {
 func versionCommand() *command {
 	return &command{
 		Name: "version", Usage: "print the version of this binary or of a daemon",
+		Description: withExamples("pgctl --version does the same.", "pgctl version", "pgctl version --daemon -o json"),
 		Flags: slices.Concat([]cli.Flag{
 			&cli.BoolFlag{Name: "daemon", Usage: "print the daemon's version"},
 		}, clientFlags()),

@@ -76,7 +76,8 @@ paths:
       summary: List the most recent audit entries
       security: [{certificate: [admin]}, {token: [admin]}]
       parameters:
-        - {name: limit, in: query, description: 'default 200, maximum 10000', schema: {type: integer}}
+        - {name: since, in: query, description: 'an RFC 3339 time, or a duration before now', schema: {type: string, examples: [2h]}}
+        - {name: limit, in: query, description: 'default 200, or all with since', schema: {type: integer}}
         - {name: cluster, in: query, description: only entries about this cluster, schema: {type: string}}
         - {name: caller, in: query, description: only those of this caller, schema: {type: string}}
       responses:
@@ -156,6 +157,8 @@ paths:
       operationId: setCA
       summary: Replace the intermediate CA
       security: [{certificate: [admin]}, {token: [admin]}]
+      parameters:
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
       requestBody:
         required: true
         content:
@@ -203,12 +206,14 @@ paths:
       security: [{certificate: [admin]}, {token: [admin]}]
       parameters:
         - {name: fingerprint, in: path, required: true, schema: {type: string}}
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
       responses:
         "200":
           description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
+        "400": {$ref: '#/components/responses/Invalid'}
         "401": {$ref: '#/components/responses/Unauthorized'}
         "403": {$ref: '#/components/responses/Forbidden'}
         "404": {$ref: '#/components/responses/NotFound'}
@@ -267,6 +272,7 @@ paths:
       security: [{certificate: [operator]}, {token: [operator]}]
       parameters:
         - {name: name, in: path, required: true, schema: {type: string}}
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
         - {name: keep, in: query, description: data retention; default 7d, schema: {type: string, examples: [7d]}}
         - {name: discardWAL, in: query, description: remove the data after that time even if some of its WAL cannot be archived, schema: {type: boolean}}
         - {name: source, in: query, description: 'git:NAME or kubernetes:CLUSTER/NAMESPACE/NAME; absent for a manual request', schema: {type: string}}
@@ -344,6 +350,7 @@ paths:
       security: [{certificate: [operator]}, {token: [operator]}]
       parameters:
         - {name: name, in: path, required: true, schema: {type: string}}
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
         - {name: mode, in: query, description: 'full shares no block with earlier backups, and keep never expires', schema: {type: string}}
         - {name: repository, in: query, description: 'first, which is the default, or second', schema: {type: string}}
       responses:
@@ -391,12 +398,14 @@ paths:
       parameters:
         - {name: name, in: path, required: true, schema: {type: string}}
         - {name: id, in: path, required: true, schema: {type: string}}
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
       responses:
         "200":
           description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/OperationResult'}}
+        "400": {$ref: '#/components/responses/Invalid'}
         "401": {$ref: '#/components/responses/Unauthorized'}
         "403": {$ref: '#/components/responses/Forbidden'}
         "404": {$ref: '#/components/responses/NotFound'}
@@ -413,12 +422,14 @@ paths:
       parameters:
         - {name: name, in: path, required: true, schema: {type: string}}
         - {name: id, in: path, required: true, schema: {type: string}}
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
       responses:
         "200":
           description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/OperationResult'}}
+        "400": {$ref: '#/components/responses/Invalid'}
         "401": {$ref: '#/components/responses/Unauthorized'}
         "403": {$ref: '#/components/responses/Forbidden'}
         "404": {$ref: '#/components/responses/NotFound'}
@@ -436,6 +447,7 @@ paths:
         - {name: name, in: path, required: true, schema: {type: string}}
         - {name: since, in: query, description: 'an RFC 3339 time, or a duration before now; default 24h', schema: {type: string, examples: [1h]}}
         - {name: table, in: query, description: TABLE or SCHEMA.TABLE, schema: {type: string}}
+        - {name: id, in: query, description: 'list only the changes with this ID, whatever since and table say', schema: {type: string}}
       responses:
         "200":
           description: OK
@@ -578,12 +590,14 @@ paths:
       security: [{certificate: [operator]}, {token: [operator]}]
       parameters:
         - {name: name, in: path, required: true, schema: {type: string}}
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
       responses:
         "200":
           description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/OperationResult'}}
+        "400": {$ref: '#/components/responses/Invalid'}
         "401": {$ref: '#/components/responses/Unauthorized'}
         "403": {$ref: '#/components/responses/Forbidden'}
         "404": {$ref: '#/components/responses/NotFound'}
@@ -622,6 +636,7 @@ paths:
       security: [{certificate: [operator]}, {token: [operator]}]
       parameters:
         - {name: name, in: path, required: true, schema: {type: string}}
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
       requestBody:
         content:
           application/json: {schema: {$ref: '#/components/schemas/PromotionRequest'}}
@@ -648,12 +663,14 @@ paths:
       security: [{certificate: [operator]}, {token: [operator]}]
       parameters:
         - {name: name, in: path, required: true, schema: {type: string}}
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
       responses:
         "200":
           description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
+        "400": {$ref: '#/components/responses/Invalid'}
         "401": {$ref: '#/components/responses/Unauthorized'}
         "403": {$ref: '#/components/responses/Forbidden'}
         "404": {$ref: '#/components/responses/NotFound'}
@@ -669,7 +686,8 @@ paths:
       security: [{certificate: [viewer]}, {token: [viewer]}]
       parameters:
         - {name: name, in: path, required: true, schema: {type: string}}
-        - {name: limit, in: query, description: how many of the latest to return, schema: {type: integer}}
+        - {name: since, in: query, description: 'an RFC 3339 time, or a duration before now', schema: {type: string, examples: [2h]}}
+        - {name: limit, in: query, description: 'how many of the latest to return; default 20, or all with since', schema: {type: integer}}
       responses:
         "200":
           description: OK
@@ -710,6 +728,7 @@ paths:
       parameters:
         - {name: name, in: path, required: true, schema: {type: string}}
         - {name: id, in: path, required: true, description: 'from the list, which also says what is deleted', schema: {type: string}}
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
       responses:
         "200":
           description: OK
@@ -784,6 +803,7 @@ paths:
       security: [{certificate: [operator]}, {token: [operator]}]
       parameters:
         - {name: name, in: path, required: true, schema: {type: string}}
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
       requestBody:
         required: true
         content:
@@ -943,12 +963,14 @@ paths:
       security: [{certificate: [operator]}, {token: [operator]}]
       parameters:
         - {name: name, in: path, required: true, schema: {type: string}}
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
       responses:
         "200":
           description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/Operations'}}
+        "400": {$ref: '#/components/responses/Invalid'}
         "401": {$ref: '#/components/responses/Unauthorized'}
         "403": {$ref: '#/components/responses/Forbidden'}
         "404": {$ref: '#/components/responses/NotFound'}
@@ -965,12 +987,14 @@ paths:
       parameters:
         - {name: name, in: path, required: true, schema: {type: string}}
         - {name: slot, in: path, required: true, schema: {type: string}}
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
       responses:
         "200":
           description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
+        "400": {$ref: '#/components/responses/Invalid'}
         "401": {$ref: '#/components/responses/Unauthorized'}
         "403": {$ref: '#/components/responses/Forbidden'}
         "404": {$ref: '#/components/responses/NotFound'}
@@ -1009,6 +1033,7 @@ paths:
       security: [{certificate: [operator]}, {token: [operator]}]
       parameters:
         - {name: name, in: path, required: true, schema: {type: string}}
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
       requestBody:
         content:
           application/json: {schema: {$ref: '#/components/schemas/PromotionRequest'}}
@@ -1035,6 +1060,7 @@ paths:
       security: [{certificate: [operator]}, {token: [operator]}]
       parameters:
         - {name: name, in: path, required: true, schema: {type: string}}
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
         - {name: source, in: query, description: 'git:NAME or kubernetes:CLUSTER/NAMESPACE/NAME; absent for a manual request', schema: {type: string}}
         - {name: takeOver, in: query, description: take over a cluster of another source, schema: {type: boolean}}
         - {name: keepSource, in: query, description: change a cluster of any source and leave it with that source, schema: {type: boolean}}
@@ -1112,12 +1138,14 @@ paths:
       parameters:
         - {name: name, in: path, required: true, schema: {type: string}}
         - {name: user, in: path, required: true, schema: {type: string}}
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
       responses:
         "200":
           description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/Password'}}
+        "400": {$ref: '#/components/responses/Invalid'}
         "401": {$ref: '#/components/responses/Unauthorized'}
         "403": {$ref: '#/components/responses/Forbidden'}
         "404": {$ref: '#/components/responses/NotFound'}
@@ -1200,6 +1228,8 @@ paths:
       operationId: enableDNSUpdates
       summary: Send the DNS names to an external server (RFC 2136), after a trial update
       security: [{certificate: [admin]}, {token: [admin]}]
+      parameters:
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
       requestBody:
         required: true
         content:
@@ -1223,12 +1253,15 @@ paths:
       operationId: disableDNSUpdates
       summary: Stop sending updates, but leave the records
       security: [{certificate: [admin]}, {token: [admin]}]
+      parameters:
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
       responses:
         "200":
           description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
+        "400": {$ref: '#/components/responses/Invalid'}
         "401": {$ref: '#/components/responses/Unauthorized'}
         "403": {$ref: '#/components/responses/Forbidden'}
         "409": {$ref: '#/components/responses/Conflict'}
@@ -1265,7 +1298,8 @@ paths:
       parameters:
         - {name: after, in: query, description: only events with a higher index, schema: {type: integer}}
         - {name: cluster, in: query, description: only events of this cluster, schema: {type: string}}
-        - {name: limit, in: query, description: 'default 200, maximum 1000', schema: {type: integer}}
+        - {name: since, in: query, description: 'an RFC 3339 time, or a duration before now', schema: {type: string, examples: [2h]}}
+        - {name: limit, in: query, description: 'default 200, or all with since', schema: {type: integer}}
         - {name: follow, in: query, description: 'stream JSON lines or, by Accept, server-sent events', schema: {type: boolean}}
         - {$ref: '#/components/parameters/index'}
         - {$ref: '#/components/parameters/wait'}
@@ -1357,12 +1391,14 @@ paths:
       security: [{certificate: [operator]}, {token: [operator]}]
       parameters:
         - {name: name, in: path, required: true, schema: {type: string}}
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
       responses:
         "200":
           description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
+        "400": {$ref: '#/components/responses/Invalid'}
         "401": {$ref: '#/components/responses/Unauthorized'}
         "403": {$ref: '#/components/responses/Forbidden'}
         "404": {$ref: '#/components/responses/NotFound'}
@@ -1461,6 +1497,7 @@ paths:
       parameters:
         - {name: name, in: path, required: true, schema: {type: string}}
         - {name: discardWAL, in: query, description: give up WAL that the host has failed to archive, schema: {type: boolean}}
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
       responses:
         "200":
           description: OK
@@ -1483,12 +1520,14 @@ paths:
       security: [{certificate: [admin]}, {token: [admin]}]
       parameters:
         - {name: name, in: path, required: true, schema: {type: string}}
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
       responses:
         "200":
           description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
+        "400": {$ref: '#/components/responses/Invalid'}
         "401": {$ref: '#/components/responses/Unauthorized'}
         "403": {$ref: '#/components/responses/Forbidden'}
         "404": {$ref: '#/components/responses/NotFound'}
@@ -1595,12 +1634,14 @@ paths:
       security: [{certificate: [admin]}, {token: [admin]}]
       parameters:
         - {name: name, in: path, required: true, schema: {type: string}}
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
       responses:
         "200":
           description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
+        "400": {$ref: '#/components/responses/Invalid'}
         "401": {$ref: '#/components/responses/Unauthorized'}
         "403": {$ref: '#/components/responses/Forbidden'}
         "404": {$ref: '#/components/responses/NotFound'}
@@ -1641,6 +1682,7 @@ paths:
       parameters:
         - {name: name, in: path, required: true, description: the primary instance, schema: {type: string}}
         - {name: database, in: path, required: true, schema: {type: string}}
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
       responses:
         "200":
           description: OK
@@ -1732,12 +1774,14 @@ paths:
       parameters:
         - {name: name, in: path, required: true, schema: {type: string}}
         - {name: database, in: path, required: true, schema: {type: string}}
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
       responses:
         "200":
           description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
+        "400": {$ref: '#/components/responses/Invalid'}
         "401": {$ref: '#/components/responses/Unauthorized'}
         "403": {$ref: '#/components/responses/Forbidden'}
         "404": {$ref: '#/components/responses/NotFound'}
@@ -1832,6 +1876,7 @@ paths:
       parameters:
         - {name: name, in: path, required: true, description: the primary instance, schema: {type: string}}
         - {name: role, in: path, required: true, schema: {type: string}}
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
       responses:
         "200":
           description: OK
@@ -1855,6 +1900,7 @@ paths:
       security: [{certificate: [operator]}, {token: [operator]}]
       parameters:
         - {name: name, in: path, required: true, schema: {type: string}}
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
       requestBody:
         content:
           application/json: {schema: {$ref: '#/components/schemas/SessionFilter'}}
@@ -1902,6 +1948,7 @@ paths:
       security: [{certificate: [admin]}, {token: [admin]}]
       parameters:
         - {name: name, in: path, required: true, description: 'for the CA, use PUT /ca', schema: {type: string, enum: [secret, gossip]}}
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
       responses:
         "200":
           description: OK
@@ -1980,6 +2027,7 @@ paths:
       security: [{certificate: [admin]}, {token: [admin]}]
       parameters:
         - {name: id, in: path, required: true, description: 'from the list, which also says what is deleted', schema: {type: string}}
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
       responses:
         "200":
           description: OK
@@ -2152,12 +2200,14 @@ paths:
       security: [{certificate: [operator]}, {token: [operator]}]
       parameters:
         - {name: id, in: path, required: true, schema: {type: string}}
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
       responses:
         "200":
           description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/OperationResult'}}
+        "400": {$ref: '#/components/responses/Invalid'}
         "401": {$ref: '#/components/responses/Unauthorized'}
         "403": {$ref: '#/components/responses/Forbidden'}
         "404": {$ref: '#/components/responses/NotFound'}
@@ -2197,12 +2247,14 @@ paths:
       security: [{certificate: [admin]}, {token: [admin]}]
       parameters:
         - {name: name, in: path, required: true, schema: {type: string}}
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
       responses:
         "200":
           description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
+        "400": {$ref: '#/components/responses/Invalid'}
         "401": {$ref: '#/components/responses/Unauthorized'}
         "403": {$ref: '#/components/responses/Forbidden'}
         "404": {$ref: '#/components/responses/NotFound'}
@@ -2240,6 +2292,8 @@ paths:
       operationId: acceptRepository
       summary: Accept what is at the location of a lost repository as its replacement
       security: [{certificate: [admin]}, {token: [admin]}]
+      parameters:
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
       requestBody:
         required: true
         content:
@@ -2360,6 +2414,7 @@ paths:
         - {name: name, in: path, required: true, schema: {type: string}}
         - {name: team, in: query, description: 'a team, or _installation for the secrets of settings; default is the caller''s team, if any', schema: {type: string}}
         - {name: confirm, in: query, description: 'the name of what is changed, to accept that backups may become unreadable', schema: {type: string}}
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
       responses:
         "200":
           description: OK
@@ -2399,6 +2454,7 @@ paths:
       security: [{certificate: [admin]}, {token: [admin]}]
       parameters:
         - {name: name, in: path, required: true, schema: {type: string}}
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
       requestBody:
         required: true
         content:
@@ -2497,6 +2553,7 @@ paths:
         - {name: key, in: path, required: true, schema: {type: string}}
         - {name: revision, in: query, description: expected revision; 0 for a new setting, schema: {type: integer}}
         - {name: confirm, in: query, description: 'the name of what is changed, to accept that backups may become unreadable', schema: {type: string}}
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
       requestBody:
         required: true
         content:
@@ -2538,6 +2595,8 @@ paths:
       operationId: restoreSnapshot
       summary: Restore the replicated state
       security: [{certificate: [admin]}, {token: [admin]}]
+      parameters:
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
       requestBody:
         required: true
         content:
@@ -2625,6 +2684,8 @@ paths:
       operationId: createToken
       summary: Create an API token
       security: [{certificate: [admin]}, {token: [admin]}]
+      parameters:
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
       requestBody:
         required: true
         content:
@@ -2651,12 +2712,14 @@ paths:
       security: [{certificate: [admin]}, {token: [admin]}]
       parameters:
         - {name: name, in: path, required: true, schema: {type: string}}
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
       responses:
         "200":
           description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
+        "400": {$ref: '#/components/responses/Invalid'}
         "401": {$ref: '#/components/responses/Unauthorized'}
         "403": {$ref: '#/components/responses/Forbidden'}
         "404": {$ref: '#/components/responses/NotFound'}
@@ -2702,6 +2765,8 @@ paths:
       operationId: addVirtualIPPool
       summary: Reserve a range of addresses for virtual IPs
       security: [{certificate: [admin]}, {token: [admin]}]
+      parameters:
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
       requestBody:
         required: true
         content:
@@ -2728,12 +2793,14 @@ paths:
       security: [{certificate: [admin]}, {token: [admin]}]
       parameters:
         - {name: name, in: path, required: true, schema: {type: string}}
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
       responses:
         "200":
           description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
+        "400": {$ref: '#/components/responses/Invalid'}
         "401": {$ref: '#/components/responses/Unauthorized'}
         "403": {$ref: '#/components/responses/Forbidden'}
         "404": {$ref: '#/components/responses/NotFound'}
@@ -2770,6 +2837,7 @@ paths:
       security: [{certificate: [operator]}, {token: [operator]}]
       parameters:
         - {name: team, in: path, required: true, description: 'a team, or _installation', schema: {type: string}}
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
       requestBody:
         content:
           application/json: {schema: {$ref: '#/components/schemas/WebhookRequest'}}
@@ -2795,6 +2863,7 @@ paths:
       security: [{certificate: [operator]}, {token: [operator]}]
       parameters:
         - {name: team, in: path, required: true, description: 'a team, or _installation', schema: {type: string}}
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
       responses:
         "200":
           description: OK
@@ -2817,6 +2886,7 @@ paths:
       security: [{certificate: [operator]}, {token: [operator]}]
       parameters:
         - {name: team, in: path, required: true, description: 'a team, or _installation', schema: {type: string}}
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
       responses:
         "200":
           description: OK
@@ -2915,7 +2985,7 @@ components:
         closed: {$ref: '#/components/schemas/Restriction', description: '`closed` is set if none of the declared databases allows connections.'}
         probeError: {type: string, description: '`probeError` is the error with which PostgreSQL has refused the agent''s last two logins.'}
         unanswered: {type: boolean, description: '`unanswered` is true if the last two health checks got no response to a login, although PostgreSQL had a CPU.'}
-        queued: {type: boolean, description: '`queued` is true if the agent''s last two connections to the port have each waited BlockedAfter for a backend.'}
+        queued: {type: boolean, description: '`queued` is true if the agent''s last connection to the port has waited BlockedAfter for a backend.'}
     AdoptionPlan:
       type: object
       description: AdoptionPlan tells what an adoption does.
@@ -3001,7 +3071,7 @@ components:
         overdue: {type: boolean, description: commits older than Backup.MaxDataLoss are not known to be in it}
         archived: {$ref: '#/components/schemas/RecoveryPoint', description: like BackupState.Archived}
         written: {$ref: '#/components/schemas/WALTally', description: since the start of the newest backup}
-        reasons: {type: array, items: {type: string, enum: [permanent, no_space, filled_disk, damaged, amcheck, no_quorum, wrong_repository, encryption_key, no_secrets, access_denied, postgres]}, description: '`reasons` are those of the error.'}
+        reasons: {type: array, items: {type: string, enum: [permanent, no_space, filled_disk, damaged, amcheck, no_quorum, pending, wrong_repository, encryption_key, no_secrets, access_denied, postgres]}, description: '`reasons` are those of the error.'}
     AuditEntry:
       type: object
       description: AuditEntry records one REST API request and its outcome. It never contains secrets.
@@ -3016,7 +3086,7 @@ components:
         request: {type: string, description: 'HTTP method, path and query'}
         cluster: {type: string}
         detail: {type: string}
-        outcome: {type: string, description: '"done", "requested" for asynchronous work, or an error Code'}
+        outcome: {type: string, description: '"done", "unchanged", "requested" for asynchronous work, or an error Code'}
         clusterID: {type: string, description: of `cluster` when the request arrived}
         changes: {type: array, items: {type: string}, description: 'as "PATH: OLD -> NEW"'}
         skipped: {type: integer, description: '`skipped` is the number of the caller''s failed requests before this one that were only counted.'}
@@ -3028,6 +3098,7 @@ components:
         index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
         ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
         entries: {type: array, items: {$ref: '#/components/schemas/AuditEntry'}, description: 'most recent entries, oldest first'}
+        omitted: {type: integer, description: earlier entries that the limit has left out}
     AutoGrow:
       type: object
       description: AutoGrow configures the automatic growth of a volume. The zero value disables it.
@@ -3073,7 +3144,7 @@ components:
         failures: {type: integer, description: in a row}
         retry: {type: string, format: date-time, description: 'when a backup or dump is due again, whatever its schedule says'}
         regular: {type: string, format: date-time, description: '`regular` is set for an extra backup, to `finished` of the last other one. The schedule then counts from there.'}
-        reasons: {type: array, items: {type: string, enum: [permanent, no_space, filled_disk, damaged, amcheck, no_quorum, wrong_repository, encryption_key, no_secrets, access_denied, postgres]}, description: '`reasons` are those of the error.'}
+        reasons: {type: array, items: {type: string, enum: [permanent, no_space, filled_disk, damaged, amcheck, no_quorum, pending, wrong_repository, encryption_key, no_secrets, access_denied, postgres]}, description: '`reasons` are those of the error.'}
         findings: {$ref: '#/components/schemas/RestoreFindings', description: '`findings` is what a drill that has failed has found wrong in the repository.'}
     BackupSeries:
       type: object
@@ -3266,11 +3337,13 @@ components:
     ChangeResult:
       type: object
       description: ChangeResult is the response to a write that returns no resource. Its `index` is that of the change.
-      required: [index, ageMs, message]
+      required: [index, ageMs, changed, message]
       properties:
         index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
         ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
+        changed: {type: boolean, description: '`changed` is false if the requested state already held. In a dry run it tells whether there would be a change.'}
         message: {type: string}
+        plan: {type: array, items: {type: string}, description: '`plan` has, in a dry run, what the caller cannot tell from its request, such as which standby would be promoted.'}
         operation: {type: integer, description: 'that carries out the change, if there is one'}
     ChangeSession:
       type: object
@@ -3358,6 +3431,7 @@ components:
         index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
         ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
         manifest: {type: string, description: 'YAML for POST /v1/apply, with the version that the cluster had at the target'}
+        exists: {type: boolean, description: '`exists` is true if the new cluster exists, as the result of the same request.'}
     CloneRequest:
       type: object
       description: CloneRequest is the body of POST /v1/clusters/{name}/clone-manifest.
@@ -3518,6 +3592,7 @@ components:
         maintenance: {$ref: '#/components/schemas/MaintenanceStatus', description: absent without a window and without planned work}
         operations: {type: array, items: {$ref: '#/components/schemas/Operation'}, description: 'that have not ended, oldest first'}
         upgradeCanceled: {type: boolean, description: the data keeps a lower version than the manifest declares}
+        awaitsCutover: {type: boolean, description: an online upgrade lacks only its cutover}
     ClusterSummary:
       type: object
       description: ClusterSummary is an entry of the cluster list.
@@ -3706,7 +3781,7 @@ components:
       description: Data is the part of a Status that describes one set of data directories. A restore in place, a major upgrade and their reversals give the cluster another set.
       properties:
         origin: {$ref: '#/components/schemas/Origin', description: 'present if the data stems from a clone, a restore or a standby'}
-        cutover: {$ref: '#/components/schemas/Cutover', description: present after pgctl cutover}
+        cutover: {$ref: '#/components/schemas/Cutover', description: present after pgctl migration cutover}
         adoption: {type: string, description: '`adoption` gives adopted data a series of its own, since an earlier one may belong to another branch of its history.'}
         demoted: {$ref: '#/components/schemas/RecoveryPoint', description: '`demoted` is set while the data is a subscriber after it has taken writes. Its time is that of the cutover.'}
         firstOrdinal: {type: integer, description: '`firstOrdinal` is the lowest that an instance can have. Each cutover of an online upgrade alternates it: 0 or 50.'}
@@ -3714,7 +3789,9 @@ components:
         unarchived: {type: array, items: {$ref: '#/components/schemas/UnarchivedWAL'}, description: '`unarchived` is the WAL that stopped and former primaries have left.'}
         logicalSlots: {type: array, items: {$ref: '#/components/schemas/LogicalSlot'}, description: '`logicalSlots` is sorted by name.'}
         subscriptionGaps: {type: object, additionalProperties: {type: string}, description: '`subscriptionGaps` has, for declared subscriptions, why the cluster may lack changes that they have confirmed.'}
-        unsafeCommits: {type: boolean, description: '`unsafeCommits` is set while a configuration file, role, database or subscription lowers synchronous_commit, so that some commits wait for no standby. Only the primary of a cluster with standbys updates it.'}
+        unsafeCommits: {type: boolean, description: '`unsafeCommits` is set while a configuration file, role, database or subscription lowers synchronous_commit, so that some commits wait for no standby. The primary updates it.'}
+        unsafeCommitsFrom: {type: string, format: date-time, description: '`unsafeCommitsFrom` is when `unsafeCommits` was first set, and `unsafeCommitsUntil` when it was last cleared.'}
+        unsafeCommitsUntil: {type: string, format: date-time}
     DataChange:
       type: object
       description: DataChange is the effect of a destructive commit on one object. Names are those from before the transaction.
@@ -3879,7 +3956,7 @@ components:
         message: {type: string}
         field: {type: string}
         hint: {type: string}
-        reasons: {type: array, items: {type: string, enum: [permanent, no_space, filled_disk, damaged, amcheck, no_quorum, wrong_repository, encryption_key, no_secrets, access_denied, postgres]}, description: '`reasons` names the causes on which a program can act. Most errors have none.'}
+        reasons: {type: array, items: {type: string, enum: [permanent, no_space, filled_disk, damaged, amcheck, no_quorum, pending, wrong_repository, encryption_key, no_secrets, access_denied, postgres]}, description: '`reasons` names the causes on which a program can act. Most errors have none.'}
         fromJob: {type: boolean, description: '`fromJob` is true if a job such as a backup has failed. `code` then says nothing about the request that started it.'}
         details: {type: array, items: {$ref: '#/components/schemas/Error'}, description: '`details` holds the problems that `message` lists, each with its own field.'}
         file: {type: string, description: '`file` is the name of the manifest file, if each line of `message` begins with it.'}
@@ -3921,6 +3998,7 @@ components:
         index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
         ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
         events: {type: array, items: {$ref: '#/components/schemas/Event'}, description: oldest first}
+        omitted: {type: integer, description: '`omitted` counts the events that the limit has left out: later ones with ?after=, and otherwise earlier ones.'}
     Expiry:
       type: object
       description: Expiry names the files of an earlier series that are no longer listed, and must be deleted from its repository.
@@ -4040,6 +4118,7 @@ components:
         revision: {type: integer, description: store index at which `config` last changed or a run was last requested}
         run: {$ref: '#/components/schemas/GitRun', description: 'the requested run, until it has finished'}
         status: {$ref: '#/components/schemas/GitStatus'}
+        changed: {type: boolean, description: '`changed` is true if the request has added or reconfigured the source or, in a dry run, would.'}
     GitSourceRequest:
       type: object
       description: GitSourceRequest is the body of POST /v1/git-sources.
@@ -4236,6 +4315,7 @@ components:
         warnings: {type: array, items: {type: string}}
         secret: {type: string, description: the name under which to store the credentials}
         manifest: {type: string, description: YAML}
+        exists: {type: boolean, description: '`exists` is true if the same import is in progress. Only `source` is set then, to all its hosts.'}
     ImportRequest:
       type: object
       description: ImportRequest is the body of POST /v1/import-plan, which checks a source and changes nothing.
@@ -4286,7 +4366,7 @@ components:
         health: {type: string, enum: [healthy, degraded, creating, down, stopped]}
         snapshots: {type: string, description: 'one phrase, with the age of the newest'}
         lastSnapshot: {type: string, format: date-time, description: in the current repository}
-        kitWritten: {type: string, format: date-time, description: when pgctl backup kit last succeeded}
+        kitWritten: {type: string, format: date-time, description: when pgctl system kit last succeeded}
         problems: {type: array, items: {$ref: '#/components/schemas/Problem'}}
         notes: {type: array, items: {type: string}, description: advice that does not affect `health`}
     Instance:
@@ -4342,10 +4422,11 @@ components:
     InstanceMove:
       type: object
       description: InstanceMove is the response to POST /v1/clusters/{name}/move.
-      required: [index, ageMs, instance, from, to, replacement]
+      required: [index, ageMs, changed, instance, from, to, replacement]
       properties:
         index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
         ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
+        changed: {type: boolean, description: '`changed` is false if the move is under way, or if there is nothing to move.'}
         instance: {type: string}
         from: {type: string}
         to: {type: string}
@@ -4525,7 +4606,7 @@ components:
         replicaPoolerConnections: {$ref: '#/components/schemas/ConnectionUse', description: '`replicaPoolerConnections` is the same for the replica pooler.'}
         formerLSN: {type: string, examples: [16/B374D848], description: '`formerLSN` is where a primary''s WAL was last seen to end, from when it stops until its position is known again.'}
         divergedWAL: {$ref: '#/components/schemas/DivergedWAL', description: '`divergedWAL` is the latest WAL with commits that the instance gave up and that is still on its host, or absent.'}
-        lastErrorReasons: {type: array, items: {type: string, enum: [permanent, no_space, filled_disk, damaged, amcheck, no_quorum, wrong_repository, encryption_key, no_secrets, access_denied, postgres]}, description: '`lastErrorReasons` are the reasons of the error with which the last attempt to create or start PostgreSQL failed.'}
+        lastErrorReasons: {type: array, items: {type: string, enum: [permanent, no_space, filled_disk, damaged, amcheck, no_quorum, pending, wrong_repository, encryption_key, no_secrets, access_denied, postgres]}, description: '`lastErrorReasons` are the reasons of the error with which the last attempt to create or start PostgreSQL failed.'}
         restoreFindings: {$ref: '#/components/schemas/RestoreFindings', description: '`restoreFindings` is what the restore of the instance has found wrong in a repository, until the daemon restarts.'}
         copied: {type: integer, description: '`copied` and `toCopy` are the bytes of a running base backup or restore. `toCopy` is an estimate.'}
         toCopy: {type: integer}
@@ -4533,7 +4614,7 @@ components:
         warmth: {$ref: '#/components/schemas/Warmth', description: '`warmth` is set on a standby that has a list of the primary''s hot blocks, and on a new primary that loads them.'}
         archived: {type: string, examples: [16/B374D848], description: '`archived` is the LSN below which the primary has archived all WAL, also with the team''s archive command.'}
         archiveError: {type: string, description: '`archiveError` is the reason why WAL archiving on the primary fails or lags.'}
-        archiveErrorReasons: {type: array, items: {type: string, enum: [permanent, no_space, filled_disk, damaged, amcheck, no_quorum, wrong_repository, encryption_key, no_secrets, access_denied, postgres]}, description: '`archiveErrorReasons` are the reasons of the error with which archive_command has then last failed.'}
+        archiveErrorReasons: {type: array, items: {type: string, enum: [permanent, no_space, filled_disk, damaged, amcheck, no_quorum, pending, wrong_repository, encryption_key, no_secrets, access_denied, postgres]}, description: '`archiveErrorReasons` are the reasons of the error with which archive_command has then last failed.'}
         archiveCommandError: {type: string, description: '`archiveCommandError` is like `archiveError`, for the team''s archive command.'}
         archiveCommandPending: {type: integer, description: '`archiveCommandPending` is the number of WAL files that wait for that command.'}
         repository: {$ref: '#/components/schemas/ArchiveStatus', description: '`repository` is what the primary''s host has verified in the backup repository.'}
@@ -4781,6 +4862,7 @@ components:
         dryRun: {type: boolean}
         revision: {type: integer, description: 'if set, the cluster must still have this one'}
         accept: {type: array, items: {type: string}, description: '`accept` has the names of the differences that may stay, such as "shop/public.item".'}
+        kind: {type: string, enum: [import, upgrade], description: '`kind`, if set, refuses the request for a migration of the other kind.'}
     MigrationStatus:
       type: object
       description: MigrationStatus is the latest report on a phase of a migration.
@@ -4829,7 +4911,7 @@ components:
         role: {type: string, enum: [viewer, operator, admin]}
         team: {type: string, description: restricts access to this team's clusters; empty means all teams}
         expires: {type: string, format: date-time}
-        text: {type: string}
+        text: {type: string, description: empty in a dry run}
     NextRun:
       type: object
       description: NextRun says when scheduled work is due. It begins later if other work is in its way.
@@ -4881,7 +4963,9 @@ components:
       properties:
         index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
         ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
-        operation: {$ref: '#/components/schemas/Operation'}
+        operation: {$ref: '#/components/schemas/Operation', description: '`operation` has the ID 0 if none was started: in a dry run, or because the backup to delete is gone.'}
+        changed: {type: boolean, description: '`changed` is true if the request has started or canceled the operation or, in a dry run, would.'}
+        message: {type: string, description: '`message` says why a request had nothing to change.'}
     Operations:
       type: object
       description: Operations is the response of GET /v1/operations.
@@ -4890,6 +4974,7 @@ components:
         index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
         ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
         operations: {type: array, items: {$ref: '#/components/schemas/Operation'}, description: oldest first}
+        changed: {type: boolean, description: '`changed` is true if a request for a scrub has started any of them or, in a dry run, would.'}
     Origin:
       type: object
       description: Origin records from where a cluster is restored. It is fixed when the clone is created or the restore is requested.
@@ -4957,7 +5042,7 @@ components:
         ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
         cluster: {type: string}
         user: {type: string}
-        password: {type: string}
+        password: {type: string, description: empty in a dry run}
         warning: {type: string, description: why PostgreSQL may not accept the password}
         operation: {type: integer, description: 'after a rotation: it ends when the password is in effect'}
     PauseCause:
@@ -5088,10 +5173,11 @@ components:
     PostgresTeamsResult:
       type: object
       description: PostgresTeamsResult describes the changes that a PostgresTeamsRequest has made or would make.
-      required: [index, ageMs, changes]
+      required: [index, ageMs, changed, changes]
       properties:
         index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
         ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
+        changed: {type: boolean}
         changes: {type: array, items: {type: string}}
         warnings: {type: array, items: {type: string}}
     PostgresVersion:
@@ -5145,6 +5231,7 @@ components:
         rootCause: {type: boolean, description: '`rootCause` is true for a fault, such as a stalled disk, of which other problems may be mere symptoms.'}
         drift: {type: boolean, description: an instance's settings differ from the spec}
         needsOperator: {type: boolean, description: waiting does not resolve it}
+        deferred: {type: boolean, description: nothing has failed; work awaits a person or its time}
         silentHost: {type: boolean, description: '`instance` is not the primary, and `host` has stopped reporting it'}
     Process:
       type: object
@@ -5251,7 +5338,7 @@ components:
       required: [members]
       properties:
         scope: {type: string, description: of the Patroni that gets the cluster; empty for plain PostgreSQL}
-        members: {type: array, items: {$ref: '#/components/schemas/Member'}, description: the primary first}
+        members: {type: array, items: {$ref: '#/components/schemas/Member'}, description: the primary first; empty once the release has ended}
         refusals: {type: array, items: {type: string}}
         warnings: {type: array, items: {type: string}}
         operation: {type: integer, description: '`operation` is the release, if it has begun.'}
@@ -5633,6 +5720,7 @@ components:
         key: {type: string}
         value: {}
         revision: {type: integer, description: 'pass as ?revision= for a conditional PUT'}
+        changed: {type: boolean, description: '`changed` is true if a PUT has stored another value or, in a dry run, would.'}
     SettingEntry:
       type: object
       description: SettingEntry is an installation-wide setting with the index of its last change.
@@ -5813,6 +5901,7 @@ components:
         maintenance: {$ref: '#/components/schemas/MaintenanceStatus', description: absent without a window and without planned work}
         operations: {type: array, items: {$ref: '#/components/schemas/Operation'}, description: 'that have not ended, oldest first'}
         upgradeCanceled: {type: boolean, description: the data keeps a lower version than the manifest declares}
+        awaitsCutover: {type: boolean, description: an online upgrade lacks only its cutover}
     Statuses:
       type: object
       description: Statuses is the response to GET /v1/status.
@@ -5989,7 +6078,7 @@ components:
     UpgradePlan:
       type: object
       description: UpgradePlan is the response to an UpgradeRequest or a MigrationRequest.
-      required: [index, ageMs, summary, revision]
+      required: [index, ageMs, summary, revision, changed]
       properties:
         index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
         ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
@@ -5999,6 +6088,7 @@ components:
         rehearsal: {$ref: '#/components/schemas/MigrationRehearsal', description: 'A cutover has its latest rehearsal, and notes that say what that means.'}
         notes: {type: array, items: {type: string}}
         operation: {type: integer, description: that the request has started; 0 in a dry run}
+        changed: {type: boolean, description: '`changed` is false if the requested state holds already, or is being brought about by `operation`, which even a dry run then has.'}
     UpgradeReport:
       type: object
       description: UpgradeReport is what the inspection of the primary and the rehearsal have found.
@@ -6024,6 +6114,7 @@ components:
         dryRun: {type: boolean}
         revision: {type: integer, description: 'if set, the cluster must still have this one'}
         accept: {type: array, items: {type: string}, description: '`accept` has the names of the differences that may stay, such as "shop/public.item".'}
+        checksums: {type: boolean, description: '`checksums` makes the rollback of an online upgrade compare all rows while writes wait.'}
     Usage:
       type: object
       description: Usage is a mean over a range. All values but sessions come from pg_stat_statements, and exist only for queries.
@@ -6159,7 +6250,8 @@ components:
         until: {type: string, format: date-time, description: if it is known}
         cluster: {type: string, description: 'in which the change failed, unless it belongs to another team'}
         message: {type: string, description: completes a sentence that begins with "the restart"}
-        reasons: {type: array, items: {type: string, enum: [permanent, no_space, filled_disk, damaged, amcheck, no_quorum, wrong_repository, encryption_key, no_secrets, access_denied, postgres]}, description: '`reasons` are those of the error of the last attempt, while an operation waits for the next.'}
+        failed: {type: boolean, description: '`failed` is true if the last attempt of an operation has failed.'}
+        reasons: {type: array, items: {type: string, enum: [permanent, no_space, filled_disk, damaged, amcheck, no_quorum, pending, wrong_repository, encryption_key, no_secrets, access_denied, postgres]}, description: '`reasons` are those of the error of the last attempt, while an operation waits for the next.'}
     Warmth:
       type: object
       description: Warmth is how much of the primary's hot blocks an instance had in memory when it last checked.
@@ -6190,7 +6282,7 @@ components:
     WebhookResult:
       type: object
       description: WebhookResult is the response to a WebhookRequest.
-      required: [index, ageMs, team, pending]
+      required: [index, ageMs, team, pending, changed]
       properties:
         index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
         ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
@@ -6201,6 +6293,7 @@ components:
         delivered: {type: string, format: date-time, description: the last request that succeeded}
         error: {type: string, description: of the last request}
         key: {type: string, description: 'the signing key, only if it is new'}
+        changed: {type: boolean, description: false if the webhook was already as requested}
     Webhooks:
       type: object
       description: Webhooks is the response to GET /v1/webhooks.

@@ -17,6 +17,13 @@ type LogLine struct {
 	Text string `json:"text"` // without the newline
 }
 
+// Before reports whether the line begins with a time, as those of log/slog do, and that is before t.
+func (l LogLine) Before(t time.Time) bool {
+	first, _, _ := strings.Cut(l.Text, " ")
+	logged, err := time.Parse(time.RFC3339, strings.TrimPrefix(first, "time="))
+	return err == nil && logged.Before(t)
+}
+
 // CopyLogs passes the lines of the hosts' daemon logs to emit. If follow is set, it keeps passing new lines until ctx
 // is done. It returns the first error from reading a log or from emit; a missing log and the end of ctx are not errors.
 func CopyLogs(ctx context.Context, hosts []Host, follow bool, emit func(LogLine) error) error {
