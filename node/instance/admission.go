@@ -86,7 +86,7 @@ func (m *admissionMonitor) observe(ctx context.Context, obs *node.Observation, s
 	obs.Details.LoginError = m.found.loginBlocker
 	obs.Details.InvalidDatabases = m.found.invalidDatabases
 	if !m.seen.InRecovery {
-		obs.Details.Access.Queued = m.queue.observe(ctx, m.pg, m.activity.currentMark())
+		obs.Details.Access.Queued = m.queue.observe(ctx, m.env, m.activity.currentMark())
 	}
 
 	quiet := obs.Reused && m.found == admission{postmaster: seen.PID}

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pgctl/pgctl/internal/panics"
 	"github.com/pgctl/pgctl/postgres/control"
 )
 
@@ -24,7 +25,7 @@ type queueMonitor struct {
 }
 
 // observe returns model.Access.Queued, and starts to probe if that is due. It does not block.
-func (m *queueMonitor) observe(ctx context.Context, pg *control.Instance, mark control.ActivityMark) bool {
+func (m *queueMonitor) observe(ctx context.Context, e env, mark control.ActivityMark) bool {
 	used := mark.PostmasterCPUSince(m.since)
 	switch {
 	case m.probing.Load():
@@ -32,24 +33,26 @@ func (m *queueMonitor) observe(ctx context.Context, pg *control.Instance, mark c
 		m.since = mark
 	case used >= postmasterCPUPerProbe:
 		m.since = control.ActivityMark{}
-		m.start(ctx, pg)
+		m.start(ctx, e)
 	}
 	return m.queued.Load()
 }
 
 // start probes without a pause until a connection is answered in time, which dates the end of the queue.
-func (m *queueMonitor) start(ctx context.Context, pg *control.Instance) {
+func (m *queueMonitor) start(ctx context.Context, e env) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	m.cancel = cancel
 	m.probing.Store(true)
 
 	m.running.Go(func() {
+		defer panics.ToLog(e.log, "connection queue")
 		defer cancel()
-		for pg.ConnectionsQueue(ctx) {
+		defer m.probing.Store(false)
+		defer m.queued.Store(false)
+
+		for e.pg.ConnectionsQueue(ctx) {
 			m.queued.Store(true)
 		}
-		m.queued.Store(false)
-		m.probing.Store(false)
 	})
 }
 
