@@ -10,8 +10,8 @@ import (
 	"github.com/pgctl/pgctl/api/client"
 )
 
-// command declares a command or a group of commands. Its shared options, its completion and the shape of its JSON follow
-// from the declaration. TestRules checks what does not.
+// command declares a command or a group of commands. Its shared options, its completion and the shape of its JSON
+// follow from the declaration. TestRules checks what does not.
 type command struct {
 	Name string
 	// ArgsUsage names the arguments for what they are, such as "CLUSTER [BACKUP]"; see checkArguments. Those names, and

@@ -17,7 +17,8 @@ import (
 func TestStableFormat(t *testing.T) {
 	var syntax []string
 	documents := append(formattest.Fields("change: ", output.Change{}), formattest.Fields("error: ", model.Error{})...)
-	for _, outcome := range []output.Outcome{output.Done, output.Planned, output.Submitted, output.Pending, output.Failed} {
+	outcomes := []output.Outcome{output.Done, output.Planned, output.Submitted, output.Pending, output.Failed}
+	for _, outcome := range outcomes {
 		documents = append(documents, "change: .outcome = "+string(outcome))
 	}
 

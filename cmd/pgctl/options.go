@@ -8,8 +8,8 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-// The options below belong to several unrelated commands. Each has one meaning; a command only words its usage, in which
-// it must call the value as the comment does.
+// The options below belong to several unrelated commands. Each has one meaning; a command only words its usage,
+// in which it must call the value as the comment does.
 
 // teamFlag takes a TEAM.
 func teamFlag(usage string) cli.Flag { return &cli.StringFlag{Name: "team", Usage: usage} }

@@ -88,8 +88,8 @@ func (s *session) confirm(effect string) error {
 		WithHint("nothing was changed; use --yes to confirm")
 }
 
-// confirmByName is like confirm for an effect that destroys data. It takes the name of what loses the data, in --confirm
-// or at a prompt, so that a script cannot hit something else through a variable.
+// confirmByName is like confirm for an effect that destroys data. It takes the name of what loses the data, in
+// --confirm or at a prompt, so that a script cannot hit something else through a variable.
 func (s *session) confirmByName(name, effect string) error {
 	given := s.StringSlice("confirm")
 	if len(given) == 0 && !s.Bool("yes") && isTerminal() {

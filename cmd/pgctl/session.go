@@ -116,7 +116,14 @@ func newSession(c *cli.Context, command *command) (*session, error) {
 		return nil, usageError("unknown format %q", format).At("output").WithHint("use table, json or yaml")
 	}
 
-	s := &session{Context: c, command: command, plain: command.Effect == reads, format: format, raw: c.App.Writer, slowNotice: notice{func() {}}}
+	s := &session{
+		Context:    c,
+		command:    command,
+		plain:      command.Effect == reads,
+		format:     format,
+		raw:        c.App.Writer,
+		slowNotice: notice{func() {}},
+	}
 	c.App.Writer = untrusted.Terminal{Raw: s.raw}
 	c.App.ErrWriter = untrusted.Terminal{Raw: c.App.ErrWriter}
 	return s, nil

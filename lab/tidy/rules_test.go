@@ -117,8 +117,8 @@ var rules = []rule{
 			"model/duration.go", "model/times.go", "lab/", "node/ha/sim/",
 			// Names that pgctl has formatted.
 			"backup/repository/keys.go", "backup/repository/snapshot.go", "manifest/clone.go", "model/secrets.go",
-			// The output of PostgreSQL and PgBouncer.
-			"node/features/logs/parse.go", "postgres/pooler/clients.go",
+			// The output of the daemon, PostgreSQL and PgBouncer.
+			"cmd/pgctl/internal/dev/logs.go", "node/features/logs/parse.go", "postgres/pooler/clients.go",
 		},
 		violates: func(n ast.Node) bool {
 			isFlag := mentions(n, "DurationFlag") || mentions(n, "TimestampFlag")
