@@ -98,6 +98,9 @@ func run(words []string) int {
 	}
 
 	status := exitStatusOf(err)
+	if ctx.Err() != nil && model.CodeOf(err) == model.CodeRefused { // at a prompt
+		status = exitInterrupted
+	}
 	if errors.Is(err, context.Canceled) && ctx.Err() != nil {
 		status = exitInterrupted
 		err = model.Errorf(model.CodeUnavailable,

@@ -2,11 +2,16 @@ package main
 
 import (
 	"bufio"
+	"cmp"
+	"context"
 	"fmt"
+	"io"
 	"os"
+	"os/signal"
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -31,9 +36,45 @@ func (terminalPrompter) Secret(question string) (string, error) {
 	terminal.Lock()
 	defer terminal.Unlock()
 	fmt.Fprint(os.Stderr, question)
-	line, err := term.ReadPassword(int(os.Stdin.Fd()))
-	fmt.Fprintln(os.Stderr)
-	return string(line), err
+	defer fmt.Fprintln(os.Stderr)
+
+	fd := int(os.Stdin.Fd())
+	echoing, err := term.GetState(fd)
+	if err != nil {
+		return "", err
+	}
+	line, err := untilInterrupt(func() ([]byte, error) { return term.ReadPassword(fd) })
+	return line, cmp.Or(err, term.Restore(fd, echoing))
+}
+
+// untilInterrupt returns what read does, or context.Canceled after Ctrl-C. Since run catches that signal, it does not
+// end a read by itself.
+func untilInterrupt(read func() ([]byte, error)) (string, error) {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+
+	var line []byte
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		line, err = read()
+		done <- err
+	}()
+
+	select {
+	case err := <-done:
+		return string(line), err
+	case <-ctx.Done():
+		return "", ctx.Err()
+	}
+}
+
+// readAnswer prints a question to w, and reads a line from standard input.
+func readAnswer(w io.Writer, question string) (string, error) {
+	return untilInterrupt(func() ([]byte, error) {
+		fmt.Fprint(w, question)
+		return bufio.NewReader(os.Stdin).ReadBytes('\n')
+	})
 }
 
 // Confirm reports whether the user answers "yes". It returns false if there is no terminal.
@@ -44,8 +85,7 @@ func (terminalPrompter) Confirm(question string) bool {
 
 	terminal.Lock()
 	defer terminal.Unlock()
-	fmt.Fprint(os.Stderr, question+" (yes/no) ")
-	line, err := bufio.NewReader(os.Stdin).ReadString('\n')
+	line, err := readAnswer(os.Stderr, question+" (yes/no) ")
 	return err == nil && strings.TrimSpace(line) == "yes"
 }
 
@@ -58,8 +98,7 @@ func isTerminal() bool {
 // ask prints a prompt and returns the line entered.
 func (s *session) ask(question string) string {
 	s.slowNotice.Stop()
-	fmt.Fprint(s.App.ErrWriter, question)
-	line, err := bufio.NewReader(s.App.Reader).ReadString('\n')
+	line, err := readAnswer(s.App.ErrWriter, question)
 	if err != nil && line == "" {
 		fmt.Fprintln(s.App.ErrWriter)
 	}

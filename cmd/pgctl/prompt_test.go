@@ -1,11 +1,20 @@
 package main
 
 import (
+	"bufio"
+	"context"
 	"fmt"
+	"io"
+	"os/exec"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/creack/pty"
+
+	"github.com/pgctl/pgctl/node/apitest"
 )
 
 func TestLongStepIsNotSilent(t *testing.T) {
@@ -25,4 +34,32 @@ func TestLongStepIsNotSilent(t *testing.T) {
 			t.Errorf("%q", lines)
 		}
 	})
+}
+
+func TestCtrlCEndsAPrompt(t *testing.T) {
+	cfg := apitest.Start(t, apitest.New(t).Options())
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	c := exec.CommandContext(ctx, "pgctl", "delete", "shop",
+		"--address", cfg.Addresses[0], "--ca", cfg.CA, "--cert", cfg.Cert, "--key-file", cfg.Key)
+	c.Env = []string{"HOME=" + t.TempDir()}
+	tty, err := pty.Start(c)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer tty.Close()
+
+	screen := bufio.NewReader(tty)
+	for line := ""; !strings.Contains(line, "(installation at "+cfg.Addresses[0]+")"); {
+		line, err = screen.ReadString('\n')
+		if err != nil {
+			t.Fatalf("no prompt has named the installation: %v", err)
+		}
+	}
+
+	fmt.Fprint(tty, "\x03")
+	rest, _ := io.ReadAll(screen) // ends with EIO
+	if err := c.Wait(); err == nil || !strings.Contains(string(rest), "nothing was changed") {
+		t.Errorf("%v: %s", err, rest)
+	}
 }
