@@ -279,6 +279,7 @@ func (s *session) followUp(ctx context.Context, done []api.ClusterPlan, index ui
 		change := wait.Change{Index: p.Revision, ReloadOnly: p.ReloadOnly()}
 		if p.Action == api.ActionNone {
 			change.Index = index // skip its past events
+			change.Repeated = true
 		}
 		if p.Wait != nil && s.Bool("now") {
 			out, err := s.startNow(ctx, p.Name, "")

@@ -165,7 +165,7 @@ func (s *session) runGitSource(ctx context.Context, name string, request func() 
 	changes := map[string]wait.Change{}
 	for _, c := range all.Clusters {
 		if c.Source == model.GitSource(name) && !c.Deleted {
-			changes[c.Name] = wait.Change{Index: all.Index}
+			changes[c.Name] = wait.Change{Index: all.Index, Repeated: !s.result.Changed}
 		}
 	}
 	return s.waiter().Applied(ctx, changes)

@@ -196,5 +196,5 @@ func (s *session) awaitOperation(ctx context.Context, id model.OperationID) erro
 
 // awaitManifest waits until a cluster runs as its manifest declares at the given store index.
 func (s *session) awaitManifest(ctx context.Context, name string, index uint64) error {
-	return s.waiter().Applied(ctx, map[string]wait.Change{name: {Index: index}})
+	return s.waiter().Applied(ctx, map[string]wait.Change{name: {Index: index, Repeated: !s.result.Changed}})
 }

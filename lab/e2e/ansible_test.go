@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -10,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 )
 
 // TestAnsiblePlaybookIsIdempotent runs the example with real Ansible, before and after failovers.
@@ -52,7 +54,10 @@ func TestAnsiblePlaybookIsIdempotent(t *testing.T) {
 
 func expectPlaybookChanges(t *testing.T, want int, args ...string) {
 	t.Helper()
-	c := exec.CommandContext(t.Context(), "ansible-playbook", append(args, "../../examples/ansible/playbook.yaml")...)
+	ctx, cancel := context.WithTimeout(t.Context(), 3*waitTimeout)
+	defer cancel()
+	c := exec.CommandContext(ctx, "ansible-playbook", append(args, "../../examples/ansible/playbook.yaml")...)
+	c.WaitDelay = time.Second
 	c.Env = slices.Concat(testbed.env, []string{
 		"PATH=" + filepath.Dir(testbed.binary) + ":" + os.Getenv("PATH"),
 		"LC_ALL=C.UTF-8",

@@ -19,6 +19,8 @@ import (
 type Change struct {
 	Index      uint64 // of the store
 	ReloadOnly bool   // see api.ClusterStatus.Outstanding
+	// Repeated is set if the manifest was stored already. The wait is then not for lost standbys to return.
+	Repeated bool
 }
 
 // Applied waits until the changes, by cluster, are in effect in PostgreSQL. A cluster in which that cannot happen does
@@ -42,6 +44,7 @@ func (w Waiter) Applied(ctx context.Context, changes map[string]Change) error {
 		return !awaited || e.Index < c.Index || (only == "" && e.Severity == model.SeverityInfo)
 	}
 
+	began := time.Now()
 	var failures []error
 	shown := map[string]string{}
 	err := w.Until(ctx, only, max(after, 1)-1, func(ctx context.Context) (bool, string, error) {
@@ -51,7 +54,12 @@ func (w Waiter) Applied(ctx context.Context, changes map[string]Change) error {
 				return false
 			}
 
-			text, failure := all.Of(name).Outstanding(changes[name].ReloadOnly)
+			status := all.Of(name)
+			if changes[name].Repeated && time.Since(began) > api.HeartbeatTimeout { // a new instance has reported by then
+				status = withoutLostStandbys(status)
+			}
+
+			text, failure := status.Outstanding(changes[name].ReloadOnly)
 			switch {
 			case failure != nil:
 				failures = append(failures, failure)
@@ -72,6 +80,22 @@ func (w Waiter) Applied(ctx context.Context, changes map[string]Change) error {
 		failures = append(failures, err)
 	}
 	return w.worst(failures)
+}
+
+// withoutLostStandbys leaves out the lack of redundancy that is due to standbys whose hosts do not answer.
+func withoutLostStandbys(status api.ClusterStatus) api.ClusterStatus {
+	lost := map[string]bool{}
+	for _, p := range status.Problems {
+		if p.Code == "standby-unreachable" {
+			lost[p.Instance] = true
+		}
+	}
+
+	isLost := func(i api.InstanceRef) bool { return lost[i.Instance] }
+	status.Problems = slices.DeleteFunc(slices.Clone(status.Problems), func(p api.Problem) bool {
+		return p.Concern == api.ConcernRedundancy && slices.ContainsFunc(p.WaitingFor, isLost)
+	})
+	return status
 }
 
 // worst returns the first error that is not model.ErrPending, or else the first, if any. It reports the others.
