@@ -116,8 +116,15 @@ func (r *roleReconciler) fetchPasswords(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
+	// A server that has just restarted may not have replayed the last rotation yet.
+	fetched := cmp.Or(indexOf(passwords), index)
+	if fetched < min(index, r.fetchedIndex) {
+		return nil
+	}
+
 	r.passwords = passwords
-	r.fetchedIndex = cmp.Or(indexOf(passwords), index)
+	r.fetchedIndex = fetched
 	delete(passwords, config.ReplicationRole)
 	delete(passwords, config.PasswordsIndex)
 	return nil
