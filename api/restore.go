@@ -14,6 +14,8 @@ type RestoreRequest struct {
 	Table    string `json:"table,omitempty"` // as in SQL; by default in the schema public
 	// Undo cancels a pending restore, or else returns to the data that the last restore or undo has replaced.
 	Undo bool `json:"undo,omitempty"`
+	// Again lets Undo take back another undo. Without it, a repeated undo changes nothing.
+	Again bool `json:"again,omitempty"`
 	// UseStandby deletes the data of a standby and restores in its place, where there is no room for a second copy.
 	UseStandby bool `json:"useStandby,omitempty"`
 	// OldPrimaryIsDead asserts that no instance on an unreachable host is running.
@@ -28,6 +30,8 @@ type RestorePlan struct {
 	Summary  string   `json:"summary"`
 	Steps    []string `json:"steps,omitempty"`
 	Revision uint64   `json:"revision"` // of the cluster
+	// Repeated is set if the request changes nothing, because Operation has done the same or is doing it.
+	Repeated bool `json:"repeated,omitempty"`
 	// RestoreTime is omitted unless the whole cluster is restored from a backup.
 	RestoreTime model.RestoreTime `json:"restoreTime,omitzero"`
 

@@ -43,10 +43,11 @@ type OperationMode string
 
 // Modes of operations.
 const (
-	ModeFull  OperationMode = "full"  // of a backup: it shares no block with earlier ones
-	ModeKeep  OperationMode = "keep"  // of a backup: it never expires
-	ModeExtra OperationMode = "extra" // of a backup: it keeps maxRestoreTime
-	ModeSlow  OperationMode = "slow"  // of a scrub: its rate is limited
+	ModeFull   OperationMode = "full"   // of a backup: it shares no block with earlier ones
+	ModeKeep   OperationMode = "keep"   // of a backup: it never expires
+	ModeRevert OperationMode = "revert" // of a restore: it cancels or undoes another
+	ModeExtra  OperationMode = "extra"  // of a backup: it keeps maxRestoreTime
+	ModeSlow   OperationMode = "slow"   // of a scrub: its rate is limited
 
 	ModeLogical OperationMode = "logical" // of a cutover: it belongs to a migration
 	ModeRepair  OperationMode = "repair"  // of a move or switchover: it leaves a lost or damaged instance

@@ -24,6 +24,7 @@ func restoreCommand() *command {
 			beforeFlag(),
 			&cli.BoolFlag{Name: "use-standby", Usage: "delete the data of a standby to make room"},
 			&cli.BoolFlag{Name: "revert", Usage: "cancel a restore, or return to the data that it replaced"},
+			&cli.BoolFlag{Name: "again", Usage: "with --revert, take back the last revert"},
 			oldPrimaryIsDeadFlag()),
 		Prints: []any{api.RestorePlan{}},
 	}, restoreInPlace)
@@ -38,10 +39,14 @@ func restoreInPlace(ctx context.Context, s *session, args []string) error {
 	if s.Bool("revert") && (target != api.RecoveryTarget{} || s.Bool("use-standby")) {
 		return usageError("--revert cannot be combined with a target or --use-standby")
 	}
+	if s.Bool("again") && !s.Bool("revert") {
+		return usageError("--again needs --revert")
+	}
 
 	request := api.RestoreRequest{
 		RecoveryTarget:   target,
 		Undo:             s.Bool("revert"),
+		Again:            s.Bool("again"),
 		UseStandby:       s.Bool("use-standby"),
 		OldPrimaryIsDead: s.Bool("old-primary-is-dead"),
 		DryRun:           true,
@@ -50,8 +55,14 @@ func restoreInPlace(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
-	if err := s.printSteps(plan, name, plan.Summary, plan.Steps); err != nil || s.endsWithPlan() {
+	if err := s.printSteps(plan, name, plan.Summary, plan.Steps); err != nil {
 		return err
+	}
+	if plan.Repeated {
+		return s.followEarlier(ctx, plan.Operation)
+	}
+	if s.endsWithPlan() {
+		return nil
 	}
 	if err := s.confirmByName(name, "replace the data of cluster "+name); err != nil {
 		return err

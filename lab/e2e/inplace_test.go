@@ -169,7 +169,8 @@ func TestRestoreInPlaceRepeatedly(t *testing.T) {
 	scale(2)
 	waitForResult(t, target, countNumbers, "200 up to 200")
 	for _, want := range []string{"100 up to 100", "200 up to 200"} {
-		s.mustRestoreInPlace("--revert")
+		s.mustRestoreInPlace("--revert", "--again")
+		wantOutput(t, mustRun(t, "restore", s.name, "--revert", "--confirm", s.name), "requested already")
 		waitForResult(t, target, countNumbers, want)
 	}
 	waitHealthy(t, s.name, 0)
@@ -180,7 +181,7 @@ func TestRestoreInPlaceRepeatedly(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if out, err := s.restoreInPlace("--revert"); err == nil || !strings.Contains(out, "have been deleted") {
+	if out, err := s.restoreInPlace("--revert", "--again"); err == nil || !strings.Contains(out, "have been deleted") {
 		t.Errorf("returning to data that has been deleted: %v\n%s", err, out)
 	}
 	s.insertUpTo(target, 210)

@@ -590,7 +590,7 @@ func (r *recoveryRound) haveRestored() {
 	}
 }
 
-func (r *recoveryRound) undoRestore() { r.replace((*oracle.History).Undo, "--revert") }
+func (r *recoveryRound) undoRestore() { r.replace((*oracle.History).Undo, "--revert", "--again") }
 
 // undoDrop works in a schema of its own, since the ledger does not know when a restore commits.
 func (r *recoveryRound) undoDrop() {

@@ -28,7 +28,7 @@ func checkPendingRestore(h *health.Check) bool {
 		Code:    codeRestoreStopping,
 		Level:   api.LevelDown,
 		Message: "the instances are stopping for a restore",
-		Hint:    "pgctl restore " + h.Cluster.Name + " --revert cancels it",
+		Hint:    revertCommand(h.Cluster.Name, pending) + " cancels it",
 	}
 	if !pending.Stopping {
 		p.Level = api.LevelDegraded

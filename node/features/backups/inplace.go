@@ -18,13 +18,28 @@ import (
 // restore plans a restore in place or its undoing and, unless it is a dry run, leaves it to the [Replacer].
 func (h handlers) restore(w http.ResponseWriter, r *http.Request, request api.RestoreRequest) error {
 	server.SetAuditDetail(r.Context(), request)
-	state := h.store.State()
+	view, err := server.CurrentView(r.Context(), request.Undo)
+	if err != nil {
+		return err
+	}
+
+	state := view.State
 	c, ok := state.Cluster(r.PathValue("name"))
 	if !ok {
 		return model.Errorf(model.CodeNotFound, "cluster %.80s does not exist", r.PathValue("name"))
 	}
 	if request.Database != "" || request.Table != "" {
 		return h.restoreObject(w, r, state, &c, request)
+	}
+	if last := state.LastOperation(c.Name, model.OpRestore); repeatsUndo(request, last) {
+		server.SetUnchanged(r.Context())
+		return server.WriteJSON(w, view.Meta, api.RestorePlan{
+			Meta:      view.Meta,
+			Summary:   "the revert has been requested already; --revert --again takes it back",
+			Revision:  c.Revision,
+			Repeated:  true,
+			Operation: last.ID,
+		})
 	}
 
 	pending, plan, err := planRestore(state, &c, request)
@@ -57,7 +72,11 @@ func (h handlers) restore(w http.ResponseWriter, r *http.Request, request api.Re
 	if request.Revision != 0 {
 		set.Expect = request.Revision
 	}
-	op, err := operations.Start(r.Context(), h.store, model.Operation{Cluster: c.Name, Kind: model.OpRestore}, set,
+	op := model.Operation{Cluster: c.Name, Kind: model.OpRestore}
+	if request.Undo {
+		op.Mode = model.ModeRevert
+	}
+	op, err = operations.Start(r.Context(), h.store, op, set,
 		raftstore.Eventf(c.Name, model.SeverityWarning, model.EventRestoreRequested, "requested to %s", plan.Summary))
 	if err != nil {
 		return err
@@ -67,6 +86,18 @@ func (h handlers) restore(w http.ResponseWriter, r *http.Request, request api.Re
 	plan.Revision = op.Index
 	plan.Operation = op.ID
 	return server.WriteJSON(w, plan.Meta, plan)
+}
+
+// repeatsUndo reports whether a request asks for what the last restore operation does. Carrying it out would exchange
+// the data once more.
+func repeatsUndo(request api.RestoreRequest, last model.Operation) bool {
+	if !request.Undo || request.Again || last.Mode != model.ModeRevert {
+		return false
+	}
+	if last.Active() {
+		return !request.OldPrimaryIsDead // which the operation may be waiting for
+	}
+	return last.Phase == model.OpSucceeded
 }
 
 // planRestore returns the cluster's next pending restore, which is nil if the request cancels one.
@@ -213,5 +244,13 @@ func lastSteps(state *raftstore.State, c *model.Cluster, pending *model.PendingR
 func describeKept(state *raftstore.State, cluster string, pending *model.PendingRestore) string {
 	isDisplaced := func(i model.Instance) bool { return pending.Displaces(i.Name) }
 	kept := slices.DeleteFunc(slices.Collect(state.Instances(cluster)), isDisplaced)
-	return model.ReplacedDirs(kept) + "; pgctl restore " + cluster + " --revert returns to it"
+	return model.ReplacedDirs(kept) + "; " + revertCommand(cluster, pending) + " returns to it"
+}
+
+// revertCommand returns the command that takes back a restore. pending is nil, or has no origin, if that is an undo.
+func revertCommand(cluster string, pending *model.PendingRestore) string {
+	if pending == nil || pending.Origin == nil {
+		return "pgctl restore " + cluster + " --revert --again"
+	}
+	return "pgctl restore " + cluster + " --revert"
 }

@@ -344,7 +344,7 @@ function restore(detail, values, set) {
 const undoRestore = ({ cluster }, values) => values.plan ? confirmRestore(cluster.name, values) : {
   title: `Undo the restore of ${cluster.name}`, label: "Continue",
   body: h("p", "This cancels a pending restore, or returns to the data that the last one has replaced."),
-  run: (post) => planRestore(post, values, { undo: true }),
+  run: (post) => planRestore(post, values, { undo: true, again: true }),
 };
 
 /**
