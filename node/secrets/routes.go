@@ -170,13 +170,17 @@ func (h handlers) delete(w http.ResponseWriter, r *http.Request) error {
 			ref.Name, a.own.User, a.own.Cluster).WithHint("it is deleted when the cluster is purged")
 	}
 	if !stored {
+		if err := checkNoNamesake(r, state, ref); err != nil {
+			return err
+		}
+
 		var names []string
 		for s := range state.NamedSecrets() {
 			if s.Owner == ref.Owner {
 				names = append(names, s.Name)
 			}
 		}
-		return server.WriteUnchanged(w, r, view, server.Gone("secret", ref.Name, names)+otherOwner(r, state, ref))
+		return server.WriteUnchanged(w, r, view, server.Gone("secret", ref.Name, names))
 	}
 	if users := h.checks.users(state, true)[ref]; len(users) > 0 {
 		return model.Errorf(model.CodeRefused, "secret %s is used by %s", ref, strings.Join(users, ", ")).
@@ -190,14 +194,18 @@ func (h handlers) delete(w http.ResponseWriter, r *http.Request) error {
 		raftstore.DeleteNamedSecret{Owner: ref.Owner, Name: ref.Name})
 }
 
-// otherOwner returns a clause about a namesake of a missing secret, in case the caller has forgotten its team, or "".
-func otherOwner(r *http.Request, state *raftstore.State, missing Ref) string {
+// checkNoNamesake fails if a secret without a team is missing, but the caller may just have forgotten to name that.
+func checkNoNamesake(r *http.Request, state *raftstore.State, missing Ref) error {
+	if missing.Owner != model.NoTeam {
+		return nil
+	}
 	for s := range state.NamedSecrets() {
 		if s.Name == missing.Name && server.MayAccess(server.CallerFrom(r.Context()), string(s.Owner)) {
-			return " (one of that name belongs to " + s.Owner.Describe() + ")"
+			return model.Errorf(model.CodeNotFound, "secret %s belongs to %s", s.Name, s.Owner.Describe()).
+				WithHint("nothing was deleted; use --team or --installation")
 		}
 	}
-	return ""
+	return nil
 }
 
 func (h handlers) put(w http.ResponseWriter, r *http.Request, request api.SecretsRequest) error {
