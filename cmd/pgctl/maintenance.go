@@ -8,6 +8,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -117,8 +118,7 @@ func (s *session) schedule(ctx context.Context, cluster, effect string, request 
 		return usageError("--at and --now cannot be used together").At("now").
 			WithHint("a scheduled operation ignores the maintenance window")
 	case s.Bool("cancel"):
-		request = api.MaintenanceRequest{Action: api.MaintenanceCancel}
-		return s.carryOut(ctx, s.maintenance(cluster, "cancel the scheduled maintenance of "+cluster, request))
+		return s.cancelTask(ctx, cluster, model.Task(request.Action))
 	case at != "":
 		when, err := model.ParseFutureTime(at, "at", time.Now())
 		if err != nil {
@@ -128,6 +128,26 @@ func (s *session) schedule(ctx context.Context, cluster, effect string, request 
 		effect += " at " + formatTime(when)
 	}
 	return s.carryOutOperation(ctx, s.maintenance(cluster, effect, request))
+}
+
+// cancelTask cancels a scheduled switchover, or a scheduled or pending restart, but never the one for the other.
+func (s *session) cancelTask(ctx context.Context, cluster string, task model.Task) error {
+	detail, err := s.api.Cluster(ctx, cluster, client.ReadOptions{Consistent: true})
+	if err != nil {
+		return err
+	}
+
+	switch l := detail.Leadership; {
+	case l == nil:
+	case l.Scheduled == nil && task == model.TaskSwitchover:
+		return s.printChanged(api.ChangeResult{Meta: detail.Meta, Message: "nothing is scheduled in " + cluster}, nil)
+	case l.Scheduled != nil && l.Scheduled.Task != task:
+		return model.Errorf(model.CodeConflict, "%s has a scheduled %s, not a %s", cluster, l.Scheduled.Task, task).
+			WithHint("nothing was canceled; see pgctl operation list %s, and pgctl operation cancel", cluster)
+	}
+
+	request := api.MaintenanceRequest{Action: api.MaintenanceCancel}
+	return s.carryOut(ctx, s.maintenance(cluster, fmt.Sprintf("cancel the %s of %s", task, cluster), request))
 }
 
 // carryOutOperation is like carryOut for a change that always takes an operation. If the daemon has found none, the
