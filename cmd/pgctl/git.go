@@ -188,7 +188,7 @@ func (s *session) printGitSource(source api.GitSource) error {
 	case err != nil:
 		return err
 	case source.Status.State == model.GitFailed:
-		return exitError(exitFailed)
+		return model.Errorf(model.CodeInternal, "git source %s has errors", source.Config.Name)
 	case source.Status.State == model.GitDrifted:
 		return exitError(exitDifferent)
 	}

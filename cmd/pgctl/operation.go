@@ -188,8 +188,13 @@ func (s *session) awaitOperation(ctx context.Context, id model.OperationID) erro
 	waiter.Patient = s.command.Effect == reads // a change returns as soon as its work is pending
 	op, err := waiter.Operation(ctx, id)
 	s.listLeftOut(ctx, op)
-	if err != nil {
+	if op.ID == 0 {
 		return err
+	}
+
+	s.result.Followed = &op
+	if err != nil {
+		return cmp.Or(err, s.print(op, func(io.Writer) {}))
 	}
 	return s.print(op, func(w io.Writer) { fmt.Fprintf(w, "%s: %s\n", op.Cluster, op.Result) })
 }

@@ -62,7 +62,7 @@ func validate(_ context.Context, s *session, _ []string) error {
 	}
 
 	if invalid > 0 {
-		return exitError(exitUsage)
+		return usageError("not all manifests are valid")
 	}
 	return nil
 }
