@@ -30,6 +30,9 @@ func listLeftoversCommand() *command {
 		if err != nil {
 			return err
 		}
+		if s.NArg() == 0 {
+			s.progressf("this lists only leftovers of no cluster; for the others, run pgctl cluster leftover list CLUSTER")
+		}
 		return s.print(out, func(w io.Writer) { printLeftovers(w, out) })
 	})
 }

@@ -59,7 +59,7 @@ func group(name, usage string, commands ...*command) *command {
 }
 
 func clusterGroup() *command {
-	return group("cluster", "edit, pause, resume, reload, undelete, advise, compare; slots and leftovers",
+	return group("cluster", "edit, reload, undelete, advise, compare; pause failover; slots and leftovers",
 		editCommand(), pauseCommand(), resumeCommand(), reloadCommand(), undeleteCommand(), adviseCommand(),
 		compareCommand(), slotGroup(), leftoverGroup())
 }
