@@ -27,6 +27,7 @@ import (
 var update = flag.Bool("update", false, "update the expected output in testdata, and docs/reference")
 
 func TestMain(m *testing.M) {
+	checksPrints = true
 	testscript.Main(m, map[string]func(){"pgctl": main})
 }
 

@@ -116,6 +116,9 @@ func (c *command) leaves() []descendant {
 	return slices.DeleteFunc(c.descendants(), descendant.isGroup)
 }
 
+// checksPrints makes an incomplete command.Prints an error. Tests set it; a user is better served by the output.
+var checksPrints bool
+
 func (c *command) prints(value any) bool {
 	return slices.ContainsFunc(c.Prints, func(zero any) bool { return reflect.TypeOf(zero) == reflect.TypeOf(value) })
 }

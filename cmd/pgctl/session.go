@@ -153,7 +153,7 @@ func (s *session) print(value any, table func(w io.Writer)) error {
 	switch {
 	case s.format == "table":
 		return s.printTable(table)
-	case !s.command.prints(value):
+	case checksPrints && !s.command.prints(value):
 		return fmt.Errorf("%s does not declare its output %T", s.Command.HelpName, value)
 	case s.plain:
 		return s.printDocument(value)
