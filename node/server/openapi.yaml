@@ -4938,7 +4938,7 @@ components:
         team: {type: string, description: of the cluster}
         kind: {type: string, enum: [backup, drill, dump, delete-backup, restore, clone, upgrade, move, cutover, restart, reinit, switchover, rotation, delete, scrub, restore-object, copy, adoption, release]}
         target: {type: string, description: 'what it acts on, such as a backup, an instance or a role'}
-        mode: {type: string, enum: [full, keep, extra, slow, logical, repair], description: '`mode` is a variant of the kind, or empty.'}
+        mode: {type: string, enum: [full, keep, revert, extra, slow, logical, repair], description: '`mode` is a variant of the kind, or empty.'}
         repository: {type: string, enum: [first, second], description: '`repository` is the one that a backup, drill, dump or deletion of a backup concerns.'}
         object: {$ref: '#/components/schemas/ObjectRestore', description: '`object` is what a restore-object brings back.'}
         noRoomOn: {type: string, description: '`noRoomOn` is the instance on which the previous attempt of a drill has lacked disk space.'}
@@ -5459,6 +5459,7 @@ components:
         summary: {type: string}
         steps: {type: array, items: {type: string}}
         revision: {type: integer, description: of the cluster}
+        repeated: {type: boolean, description: '`repeated` is set if the request changes nothing, because `operation` has done the same or is doing it.'}
         restoreTime: {$ref: '#/components/schemas/RestoreTime', description: '`restoreTime` is omitted unless the whole cluster is restored from a backup.'}
         operation: {type: integer, description: that carries it out; 0 in a dry run}
     RestoreRequest:
@@ -5473,6 +5474,7 @@ components:
         database: {type: string, description: '`database`, optionally with `table`, restores only that object into the running cluster, and replaces nothing.'}
         table: {type: string, description: as in SQL; by default in the schema public}
         undo: {type: boolean, description: '`undo` cancels a pending restore, or else returns to the data that the last restore or undo has replaced.'}
+        again: {type: boolean, description: '`again` lets `undo` take back another undo. Without it, a repeated undo changes nothing.'}
         useStandby: {type: boolean, description: '`useStandby` deletes the data of a standby and restores in its place, where there is no room for a second copy.'}
         oldPrimaryIsDead: {type: boolean, description: '`oldPrimaryIsDead` asserts that no instance on an unreachable host is running.'}
         dryRun: {type: boolean}
