@@ -102,31 +102,3 @@ func ItemsField(t reflect.Type) string {
 	}
 	return ""
 }
-
-// Unmarshal is the inverse of New: it decodes a document into the value that target points to. It fails unless text is
-// exactly one JSON object, and if a list is expected but missing.
-func Unmarshal(text []byte, target any) error {
-	var d Document
-	if err := json.Unmarshal(text, &d); err != nil {
-		return err
-	}
-
-	t := reflect.TypeOf(target).Elem()
-	name := ItemsField(t)
-	items, isList := d[itemsKey]
-	switch {
-	case t.Kind() != reflect.Slice && name == "":
-		return json.Unmarshal(text, target)
-	case !isList:
-		return fmt.Errorf("the document has no field %q", itemsKey)
-	case name == "":
-		return json.Unmarshal(items, target)
-	}
-
-	d[name] = items
-	renamed, err := json.Marshal(d)
-	if err != nil {
-		return err
-	}
-	return json.Unmarshal(renamed, target)
-}

@@ -2,7 +2,6 @@ package output
 
 import (
 	"encoding/json"
-	"reflect"
 	"testing"
 )
 
@@ -30,19 +29,5 @@ func TestDocuments(t *testing.T) {
 
 	if _, err := New("text"); err == nil {
 		t.Error("a string became a document")
-	}
-}
-
-func TestUnmarshal(t *testing.T) {
-	var got hosts
-	err := Unmarshal([]byte(`{"index":3,"items":["a"]}`), &got)
-	if want := (hosts{3, []string{"a"}}); err != nil || !reflect.DeepEqual(got, want) {
-		t.Errorf("got %v, %v; want %v", got, err, want)
-	}
-
-	for _, text := range []string{`["a"]`, `{"hosts":["a"]}`, `{"items":[]} {"items":[]}`} {
-		if Unmarshal([]byte(text), &got) == nil {
-			t.Errorf("%s was accepted", text)
-		}
 	}
 }

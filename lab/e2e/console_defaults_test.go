@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/pgctl/pgctl/api"
-	"github.com/pgctl/pgctl/api/output"
 	"github.com/pgctl/pgctl/lab/browser"
+	"github.com/pgctl/pgctl/lab/harness"
 )
 
 // The playground has no subnet, so the virtual IP is left to TestTwoFilesAndTwoCommands.
@@ -33,7 +33,7 @@ func TestUntouchedFormGetsDefaults(t *testing.T) {
 	eventually(t, "the doctor is content with the cluster", func() (bool, string) {
 		var checkup api.Checkup
 		out, _ := runCLI("", "doctor", "-o", "json") // the playground lacks other things
-		_ = output.Unmarshal([]byte(out), &checkup)
+		_ = harness.DecodeOutput([]byte(out), &checkup)
 		passed := slices.DeleteFunc(checkup.Checks, func(c api.Check) bool { return !c.Passed })
 		for _, name := range []string{"cluster-health", "cluster-access", "cluster-tuning", "cluster-backups"} {
 			if !slices.ContainsFunc(passed, func(c api.Check) bool { return c.Name == name }) {

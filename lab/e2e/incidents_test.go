@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"github.com/pgctl/pgctl/api"
-	"github.com/pgctl/pgctl/api/output"
 	"github.com/pgctl/pgctl/lab/browser"
+	"github.com/pgctl/pgctl/lab/harness"
 )
 
 // awaitIncident waits until the account of a cluster's latest incident has all the given texts.
@@ -153,7 +153,7 @@ func dismiss(t *testing.T, cluster string, l api.Leftover) {
 func (r *recoveryRound) dismissLeftovers() {
 	var all api.Leftovers
 	out, _ := runCLI("", "cluster", "leftover", "list", r.name, "-o", "json")
-	_ = output.Unmarshal([]byte(out), &all)
+	_ = harness.DecodeOutput([]byte(out), &all)
 	for _, l := range all.Leftovers {
 		if l.Kind != api.LeftoverReplaced {
 			_, err := runCLI("", "cluster", "leftover", "delete", r.name, l.ID, "--confirm", r.name)

@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl/api/output"
 	"github.com/pgctl/pgctl/api/pgview"
 	"github.com/pgctl/pgctl/lab/browser"
+	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -62,7 +62,7 @@ func TestLoadHistoryFindsDroppedIndex(t *testing.T) {
 	eventually(t, "both primaries have saved the last minute", func() (bool, string) {
 		text := mustRun(t, "top", cluster, "--since", dropped.Format(time.RFC3339), "--until", end.Format(time.RFC3339),
 			"--compare", "1m", "-o", "json")
-		return output.Unmarshal([]byte(text), &out) == nil && out.Seconds > 40, text
+		return harness.DecodeOutput([]byte(text), &out) == nil && out.Seconds > 40, text
 	})
 	if r := out.Rows[0]; r.Name != slowed || r.Before.Calls == 0 || r.TimeMs/r.Calls < 10*r.Before.TimeMs/r.Before.Calls {
 		t.Errorf("the comparison: %s", toJSON(out))

@@ -87,7 +87,7 @@ func waitForHosts(t testing.TB) {
 func (p *playground) remove() (logs string, err error) {
 	var hosts []processes
 	out, _ := p.command("dev", "status", "-o", "json").Output() // if it fails, dev down stops the daemons
-	_ = output.Unmarshal(out, &hosts)
+	_ = harness.DecodeOutput(out, &hosts)
 	for _, h := range hosts {
 		if h.Daemon > 1 {
 			_ = syscall.Kill(h.Daemon, syscall.SIGKILL) // stopping them in turn takes two seconds
@@ -211,7 +211,7 @@ func tryJSON[T any](args ...string) (result T, err error) {
 
 	// The exit status counts only for a change, which prints a document even if it fails. That of status is the health.
 	var change struct{ Outcome output.Outcome }
-	err = errors.Join(output.Unmarshal(stdout.Bytes(), &result), output.Unmarshal(stdout.Bytes(), &change))
+	err = errors.Join(harness.DecodeOutput(stdout.Bytes(), &result), harness.DecodeOutput(stdout.Bytes(), &change))
 	if err == nil && change.Outcome != "" {
 		err = exit
 	}

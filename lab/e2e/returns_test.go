@@ -11,9 +11,9 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/pgctl/pgctl/api"
-	"github.com/pgctl/pgctl/api/output"
 	"github.com/pgctl/pgctl/internal/gittest"
 	"github.com/pgctl/pgctl/lab/browser"
+	"github.com/pgctl/pgctl/lab/harness"
 )
 
 // Of three idle applications, the one that does not reconnect after a power loss is named.
@@ -202,7 +202,7 @@ func awaitClientList(t *testing.T, cluster, want string, items func(api.Clients)
 	eventually(t, "pgctl client list shows "+want, func() (bool, string) {
 		var out api.Clients
 		text, err := runCLI("", "client", "list", cluster, "-o", "json")
-		if err != nil || output.Unmarshal([]byte(text), &out) != nil {
+		if err != nil || harness.DecodeOutput([]byte(text), &out) != nil {
 			return false, text
 		}
 		return strings.Join(slices.Sorted(slices.Values(items(out))), ", ") == want, text

@@ -10,8 +10,8 @@ import (
 	"filippo.io/age"
 
 	"github.com/pgctl/pgctl/api"
-	"github.com/pgctl/pgctl/api/output"
 	"github.com/pgctl/pgctl/backup/repository"
+	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -20,7 +20,7 @@ func awaitInstallation(t *testing.T, health api.Level, want string) {
 	eventually(t, "the installation is "+string(health)+" with "+want, func() (bool, string) {
 		var all api.Statuses
 		out, err := testbed.command("status", "-o", "json").Output()
-		if output.Unmarshal(out, &all) != nil || all.Installation == nil {
+		if harness.DecodeOutput(out, &all) != nil || all.Installation == nil {
 			return false, string(out)
 		}
 		text := toJSON(all.Installation)

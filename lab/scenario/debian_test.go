@@ -17,7 +17,6 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pgctl/pgctl/api"
-	"github.com/pgctl/pgctl/api/output"
 	"github.com/pgctl/pgctl/internal/writer"
 	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/lab/hosts"
@@ -257,7 +256,7 @@ func (w *workstation) output(args ...string) string {
 func (w *workstation) primaryOf(cluster string) (instance, host string) {
 	w.Helper()
 	var detail api.ClusterDetail
-	if err := output.Unmarshal([]byte(w.output("show", cluster, "-o", "json")), &detail); err != nil {
+	if err := harness.DecodeOutput([]byte(w.output("show", cluster, "-o", "json")), &detail); err != nil {
 		w.Fatal(err)
 	}
 	return harness.Primary(detail)
@@ -268,7 +267,7 @@ func (w *workstation) awaitStatus(cluster, what string, ok func(api.StatusRespon
 	w.poll(slowly, cluster+" "+what, func() error {
 		out, _ := w.command("status", cluster, "-o", "json").Output() // it fails unless the cluster is healthy
 		s = (api.StatusResponse{})
-		if output.Unmarshal(out, &s) != nil || !ok(s) {
+		if harness.DecodeOutput(out, &s) != nil || !ok(s) {
 			_ = harness.Sleep(w.Context(), time.Second)
 			return fmt.Errorf("%s", out)
 		}
@@ -318,7 +317,7 @@ func (w *workstation) wantMetric(prefix string, hosts ...string) {
 	w.Helper()
 	var token api.NewToken
 	out := w.output("access", "token", "create", "metrics", "--role", "viewer", "-o", "json")
-	if err := output.Unmarshal([]byte(out), &token); err != nil {
+	if err := harness.DecodeOutput([]byte(out), &token); err != nil {
 		w.Fatal(err)
 	}
 	client := http.Client{Transport: &http.Transport{

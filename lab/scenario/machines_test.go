@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
-	"github.com/pgctl/pgctl/api/output"
 	"github.com/pgctl/pgctl/internal/writer"
 	"github.com/pgctl/pgctl/lab/harness"
 )
@@ -162,7 +161,7 @@ func (m machines) detail(cluster string) (detail api.ClusterDetail) {
 			return err
 		}
 		detail = api.ClusterDetail{}
-		return output.Unmarshal(out, &detail)
+		return harness.DecodeOutput(out, &detail)
 	})
 	return detail
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/pgctl/pgctl/api"
-	"github.com/pgctl/pgctl/api/output"
 	"github.com/pgctl/pgctl/internal/s3test"
+	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/lab/hosts"
 )
 
@@ -169,7 +169,7 @@ func (w *workstation) awaitFindings(want ...string) {
 	w.poll(time.Minute, fmt.Sprint("the findings ", want), func() error {
 		out, err := w.command("doctor", "-o", "json").Output()
 		var checkup api.Checkup
-		if problem := output.Unmarshal(out, &checkup); problem != nil {
+		if problem := harness.DecodeOutput(out, &checkup); problem != nil {
 			return fmt.Errorf("%w, %w", err, problem)
 		}
 		var got []string

@@ -13,7 +13,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/pgctl/pgctl/api"
-	"github.com/pgctl/pgctl/api/output"
+	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/lab/hosts"
 	"github.com/pgctl/pgctl/lab/transcript"
 	"github.com/pgctl/pgctl/model"
@@ -128,7 +128,7 @@ func (w *workstation) prepareForLoss(kit string) {
 func (w *workstation) getJSON(into any, args ...string) {
 	w.Helper()
 	out, err := w.command(append(args, "-o", "json")...).Output()
-	if err != nil || output.Unmarshal(out, into) != nil {
+	if err != nil || harness.DecodeOutput(out, into) != nil {
 		w.Fatalf("pgctl %v: %v\n%s", args, err, out)
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
-	"github.com/pgctl/pgctl/api/output"
+	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/lab/hosts"
 )
 
@@ -82,7 +82,7 @@ func (w *workstation) wantPrimaryOn(names []string) {
 	w.poll(3*time.Minute, "every loss to be harmless", func() error {
 		var predicted api.WhatIf
 		out, _ := w.command("whatif", "-o", "json").Output() // it fails while a server is starting
-		if err := output.Unmarshal(out, &predicted); err != nil {
+		if err := harness.DecodeOutput(out, &predicted); err != nil {
 			return err
 		}
 

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
-	"github.com/pgctl/pgctl/api/output"
 	"github.com/pgctl/pgctl/internal/writer"
 	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/model"
@@ -100,7 +99,7 @@ func (p *playground) pgctl(ctx context.Context, input string, args ...string) (s
 func (p *playground) getJSON(ctx context.Context, answer any, args ...string) error {
 	return harness.Poll(ctx, waitTimeout, strings.Join(args, " "), func(context.Context) error {
 		out, err := p.pgctl(ctx, "", append(args, "-o", "json")...)
-		if output.Unmarshal([]byte(out), answer) == nil { // pgctl status exits non-zero for an unhealthy cluster
+		if harness.DecodeOutput([]byte(out), answer) == nil { // pgctl status exits non-zero for an unhealthy cluster
 			return nil
 		}
 		return errors.Join(err, fmt.Errorf("pgctl %v printed %q", args, out))
