@@ -112,7 +112,7 @@ func (i *Instance) checkOnce(ctx context.Context, conf string) error {
 
 // checkConf validates the contents of a postgresql.conf with the postgres binary.
 func (i *Instance) checkConf(ctx context.Context, conf string) error {
-	dir := filepath.Join(i.Dir(), "check")
+	dir := filepath.Join(i.Dir(), "config-check") // not CheckDir, whose job kills and removes all that is in it
 	if err := i.mkdirOwned(dir); err != nil {
 		return err
 	}

@@ -22,7 +22,9 @@ import (
 )
 
 // agentFiles are patterns for the state and the repositories' credentials in the directory of an incarnation.
-var agentFiles = []string{"*.json", "changes-cache", "check", "closed", "origin*", "probe", "repository*"}
+var agentFiles = []string{
+	"*.json", "changes-cache", "check", "closed", "config-check", "origin*", "probe", "repository*",
+}
 
 // Check returns model.CodeRefused if MoveOut or Start would fail for a reason that it can foresee. It changes nothing.
 func Check(_ context.Context, r Request) error {
