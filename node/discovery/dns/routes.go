@@ -74,11 +74,14 @@ func (h handlers) enableUpdates(w http.ResponseWriter, r *http.Request, request 
 		return err
 	}
 
-	view, err := server.CurrentView(r.Context(), true)
-	if err != nil {
+	if err := server.RequireQuorum(r.Context()); err != nil {
 		return err
 	}
-	state := view.State
+	if err := h.store.Linearize(r.Context()); err != nil {
+		return err
+	}
+
+	state := h.store.State()
 	next.Owner = cmp.Or(request.Owner, owner(state))
 	if next.Owner == "" {
 		next.Owner = strings.ToLower(rand.Text())
@@ -100,7 +103,8 @@ func (h handlers) enableUpdates(w http.ResponseWriter, r *http.Request, request 
 	}
 
 	if h.isStored(state, next, request.Secret) {
-		return server.WriteUnchanged(w, r, view, "names in "+origin+" are already sent to "+next.Address)
+		message := "names in " + origin + " are already sent to " + next.Address
+		return server.WriteResult(w, r, state.Index(), api.ChangeResult{Message: message})
 	}
 	message := "names in " + origin + " are now sent to " + next.Address
 	if s.negativeTTL > time.Minute {
