@@ -102,14 +102,13 @@ func (h handlers) enableUpdates(w http.ResponseWriter, r *http.Request, request 
 			WithHint("check the key, the server's update policy and the setting %s", names.SettingZone)
 	}
 
-	if h.isStored(state, next, request.Secret) {
-		message := "names in " + origin + " are already sent to " + next.Address
-		return server.WriteResult(w, r, state.Index(), api.ChangeResult{Message: message})
-	}
 	message := "names in " + origin + " are now sent to " + next.Address
 	if s.negativeTTL > time.Minute {
 		message += fmt.Sprintf("\nwarning: a name that is looked up before it exists stays hidden for %s; lower the "+
 			"minimum in the SOA record of %s", s.negativeTTL, s.zone)
+	}
+	if h.isStored(state, next, request.Secret) {
+		return server.WriteResult(w, r, state.Index(), api.ChangeResult{Message: message})
 	}
 	return h.save(w, r, next, message)
 }
