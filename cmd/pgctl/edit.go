@@ -84,7 +84,7 @@ func (s *session) runEditor(path string) error {
 	s.slowNotice.Stop()
 	editor := cmp.Or(os.Getenv("VISUAL"), os.Getenv("EDITOR"), "vi")
 
-	process := exec.Command("sh", "-c", editor+` "$1"`, "sh", path) //nolint:gosec // the user's own
+	process := exec.Command("sh", "-c", editor+` "$1"`, "sh", path) //nolint:gosec // the user chooses the editor
 	process.Stdin = os.Stdin
 	process.Stdout = os.Stdout
 	process.Stderr = os.Stderr

@@ -68,7 +68,7 @@ func execPsql(ctx context.Context, s *session, args []string) error {
 	}
 
 	s.slowNotice.Stop()
-	return syscall.Exec(path, arguments, login.environment()) //nolint:gosec // the user's own
+	return syscall.Exec(path, arguments, login.environment()) //nolint:gosec // the user's own psql and arguments
 }
 
 // findLogin looks up the addresses and the password for a session in a cluster, and completes request.
