@@ -30,6 +30,8 @@ func (r *Report) SameState(o *Report) bool {
 		r.Opening == o.Opening &&
 		r.Epoch == o.Epoch &&
 		r.End.Timeline == o.End.Timeline &&
+		r.Cold == o.Cold &&
+		r.Archive == o.Archive &&
 		r.Parent == o.Parent &&
 		r.Upstream == o.Upstream &&
 		r.Version == o.Version &&

@@ -54,6 +54,9 @@ type Local struct {
 	// Rewound is true if pg_rewind has completed but the instance still needs WAL from the source to become
 	// consistent. It implies RewindEpoch != 0.
 	Rewound bool `json:"rewound,omitempty"`
+	// Cold is true from when a new daemon finds PostgreSQL stopped until the instance has all WAL of a steady primary.
+	// Its disk may have been reverted to a snapshot meanwhile, so it may lack commits that it has acknowledged.
+	Cold bool `json:"cold,omitempty"`
 	// Restarted is the last model.Instance.Restart that was carried out.
 	Restarted uint64 `json:"restarted,omitempty"`
 	// FailsafePrimary is the primary that has announced that its failsafe checks include this incarnation.

@@ -43,6 +43,7 @@ type Observation struct {
 	Frozen          bool
 	DiskLevel       disk.Level
 	ArchiveBacklog  bool
+	Archive         model.ArchivedWAL
 	End             model.Position
 	Parent          model.TimelineSwitch
 	PrimaryEnd      model.LSN
@@ -161,6 +162,8 @@ func observedReport(obs *Observation) Report {
 		Opening:         obs.Opening,
 		End:             obs.End,
 		Replayed:        obs.Replayed,
+		Cold:            obs.Local.Cold,
+		Archive:         obs.Archive,
 		Parent:          obs.Parent,
 		PrimaryEnd:      obs.PrimaryEnd,
 		Progress:        obs.Progress,

@@ -191,6 +191,10 @@ type Report struct {
 	End model.Position `json:"end"`
 	// Replayed is the replay LSN of a standby.
 	Replayed model.LSN `json:"replayed"`
+	// Cold is Local.Cold.
+	Cold bool `json:"cold,omitempty"`
+	// Archive is what the repositories hold. A cold instance asks them; any other reports what it happens to know.
+	Archive model.ArchivedWAL `json:"archive,omitzero"`
 	// Parent is where the current timeline forked, according to the instance's own history file.
 	Parent model.TimelineSwitch `json:"parent"`
 	// Upstream is the application_name of the WAL receiver, or empty if none is running.
