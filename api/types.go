@@ -326,6 +326,8 @@ type LiveStatus struct {
 	StalledMs int64 `json:"stalledMs,omitempty"`
 	// ReplayPaused is true after pg_wal_replay_pause.
 	ReplayPaused bool `json:"replayPaused,omitempty"`
+	// Missing is set while the instance is kept as it is, because it has commits that the primary lacks.
+	Missing *model.MissingWAL `json:"missing,omitempty"`
 	// Lagging is true if replay is paused or exceeds max_replica_lag. The replica endpoints omit such a standby.
 	Lagging bool `json:"lagging,omitempty"`
 	// RestartHeld is true if no change of the spec has caused PendingRestart, so that it waits for an operator.

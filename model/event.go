@@ -59,6 +59,8 @@ type EventDetails struct {
 	// InheritedIn is set on commits.unprotected if the primary of that epoch has found the setting at its first look,
 	// and its predecessor had not reported it.
 	InheritedIn Epoch `json:"inheritedIn,omitempty"`
+	// Comparison is set on primary.resumed after a cold start.
+	Comparison *Comparison `json:"comparison,omitempty"`
 }
 
 // Size returns about how many bytes of text the details have.
@@ -66,6 +68,9 @@ func (d EventDetails) Size() int {
 	size := len(d.Cause) + len(strings.Join(d.Standbys, ",")) + len(d.BackupOf) + len(d.Reached)
 	if d.DivergedWAL != nil {
 		size += len(d.DivergedWAL.Dir)
+	}
+	if d.Comparison != nil {
+		size += len(strings.Join(d.Comparison.Absent, ",")) + len(d.Comparison.Archive)
 	}
 	return size
 }

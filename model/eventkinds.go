@@ -40,8 +40,14 @@ var (
 		"The primary has shut down with WAL that the target of the switchover lacks, and an election begins.")
 	EventPrimaryVerified = declareEvent("primary.verified",
 		"The standbys have confirmed the primary after the store was restored.")
-	EventPromiseRefused = declareEvent("promise.refused",
-		"An instance was excluded from an election, because its data has gone back in time.")
+	EventComparisonStarted = declareEvent("comparison.started",
+		"A primary whose host has restarted is compared with the other copies before it starts.")
+	EventComparisonChanged = declareEvent("comparison.changed",
+		"That comparison has a new result, or turns into an election.")
+	EventRevertInstance = declareEvent("revert.instance",
+		"An instance has less WAL than it had, as after a revert to a snapshot.")
+	EventRevertMissing = declareEvent("revert.missing",
+		"An instance has returned with acknowledged commits that the primary lacks.")
 	EventPromotionFailed = declareEvent("promotion.failed",
 		"A promotion was given up, and another election begins.")
 	EventRebalanceStarted = declareEvent("rebalance.started",

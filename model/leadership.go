@@ -96,6 +96,7 @@ type Switchover struct {
 	Prepared  bool          `json:"prepared,omitempty"` // To is ready, so From may stop
 	Released  bool          `json:"released,omitempty"` // To cannot take over directly; a normal election follows
 	Lossy     bool          `json:"lossy,omitempty"`    // the operator accepted the loss of acknowledged commits
+	Fence     bool          `json:"fence,omitempty"`    // despite Lossy, wait until From can no longer commit
 }
 
 // CatchUp makes the recruit Incarnation stream missing WAL from the recruit From, which is ahead but is not
@@ -143,6 +144,12 @@ type TimelineRecord struct {
 	// UnsafeCommits is set if the former primary last reported a setting that lowers synchronous_commit. The store copies
 	// it from the cluster's status.
 	UnsafeCommits bool `json:"unsafeCommits,omitempty"`
+	// Comparison is set if no quorum of instances had kept running.
+	Comparison *Comparison `json:"comparison,omitempty"`
+	// AfterRevert is set if an instance was known to have gone back in time.
+	AfterRevert bool `json:"afterRevert,omitempty"`
+	// Missing is set once an instance has returned with commits that this timeline lacks. It is never modified.
+	Missing *MissingWAL `json:"missing,omitempty"`
 }
 
 // FailoverDurations breaks down the duration of a change of primary, as measured by the Raft leader. It is
@@ -183,9 +190,16 @@ type Leadership struct {
 	SystemID      string           `json:"systemID,omitempty"`
 	Revision      uint64           `json:"revision"` // store index of the last change
 
-	// ReservedTimeline is the highest timeline seen on an instance without having been allocated, or zero. Such IDs
-	// come from promotions outside pgctl and are never allocated.
+	// ReservedTimeline is the highest timeline seen on an instance or in a repository without having been allocated, or
+	// zero. Such IDs come from promotions outside pgctl, or from another copy of the cluster, and are never allocated.
 	ReservedTimeline Timeline `json:"reservedTimeline,omitempty"`
+
+	// ColdStart is empty in the phases steady and unknown.
+	ColdStart ColdStart `json:"coldStart,omitempty"`
+	// ChosenAt is the end of the WAL that Primary had when it was last elected, or resumed after a cold start.
+	ChosenAt Position `json:"chosenAt,omitzero"`
+	// Revert is nil unless copies are known to have gone back in time.
+	Revert *Revert `json:"revert,omitempty"`
 }
 
 // EffectiveRule returns the rule that the primary must configure: NextRule if there is one, otherwise Rule.
@@ -211,6 +225,16 @@ func (l *Leadership) Record(t Timeline) (TimelineRecord, bool) {
 		}
 	}
 	return TimelineRecord{}, false
+}
+
+// LastSteady returns the record of the latest timeline that reached the steady phase, or the zero value.
+func (l *Leadership) LastSteady() TimelineRecord {
+	for _, r := range slices.Backward(l.History) {
+		if r.State == TimelineSteady {
+			return r
+		}
+	}
+	return TimelineRecord{}
 }
 
 // Chosen returns the incarnation most recently chosen for promotion since the last steady epoch. Once there

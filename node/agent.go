@@ -72,6 +72,7 @@ type agent struct {
 	cascadeBypassed bool // following the primary because the replicateFrom upstream is unusable
 	inconsistent    bool // rewound but not yet consistent; the primary may remove required WAL
 	fetch           upstreamFetch
+	comparedIn      model.Epoch // see ha.InstanceView.ComparedIn
 
 	mu          sync.Mutex // guards the fields below
 	report      ha.Report
@@ -404,6 +405,10 @@ func (a *agent) view(state State, l model.Leadership, observed Observation) (ha.
 	if a.op != nil && !a.op.task.Preemptible() {
 		v.Postgres.Busy = string(a.op.task.Action)
 	}
+	if v.IsBeingCompared() {
+		a.comparedIn = l.Epoch
+	}
+	v.ComparedIn = a.comparedIn
 	v.UnackedFor, a.replyAge = a.replies.Update(&v, &observed, a.node.Clock())
 	a.inconsistent = observed.RewoundEnd > 0
 

@@ -16,10 +16,13 @@ type SourceInspector interface {
 
 // act returns the next steps of an instance.
 func act(v ha.InstanceView, cluster *model.Cluster) []ha.Step {
-	if v.Leadership.Phase == model.Following {
-		return standby.Act(v, cluster.Spec.Standby)
+	switch {
+	case v.Leadership.Phase != model.Following:
+		return ha.Act(v)
+	case v.Local.Cold && v.Postgres.State == ha.Running && v.Postgres.Busy == "":
+		return []ha.Step{{Action: ha.RecordCurrent, Reason: "a standby cluster has acknowledged no commit"}}
 	}
-	return ha.Act(v)
+	return standby.Act(v, cluster.Spec.Standby)
 }
 
 // limitTimeline completes the state of an instance that was part of a standby cluster. It accepted any timeline of the

@@ -190,14 +190,16 @@ func (l *Live) observed(cluster string) []api.LiveStatus {
 // liveStatus converts a report to its API form. primaryLSN is the end of the primary's WAL, or 0 if unknown.
 func liveStatus(received node.InstanceReport, primaryLSN model.LSN) api.LiveStatus {
 	r := received.Report
+	end := cmp.Or(r.End, r.Stored)
 	live := api.LiveStatus{
 		Instance:        r.Instance,
 		Host:            received.Host,
 		Incarnation:     r.Incarnation,
 		AgeMs:           received.Age.Milliseconds(),
 		Open:            r.AdmitsClients(),
-		Timeline:        r.End.Timeline,
-		LSN:             r.End.LSN,
+		Timeline:        end.Timeline,
+		LSN:             end.LSN,
+		Missing:         r.Missing,
 		Streaming:       r.Upstream != "",
 		CommitWaitMs:    r.CommitWait.Milliseconds(),
 		StalledMs:       node.StalledFor(&r).Milliseconds(),

@@ -145,6 +145,9 @@ func actRecruiting(v InstanceView) []Step {
 	if directSwitchover(&l) {
 		return actSwitchover(v)
 	}
+	if v.IsBeingCompared() {
+		return scanStopped(s)
+	}
 	if p := l.Switchover; p != nil && p.From == v.Self.Incarnation && running && s.Primary {
 		return []Step{{Action: Stop, Timeout: PlannedStopTimeout, Epoch: l.Epoch, Reason: "switchover requested"}}
 	}
@@ -194,6 +197,8 @@ func actPromoting(v InstanceView) []Step {
 	record := l.History[len(l.History)-1]
 	allocated := record.Timeline
 	switch {
+	case staleElection(&v) != "":
+		return nil
 	case s.State == Down:
 		promoted := s.Promoted != nil && s.Promoted.Epoch == l.Epoch // pg_control lags until the next checkpoint
 		return []Step{{
@@ -238,7 +243,7 @@ func actPrimary(v InstanceView) []Step {
 	rule := l.EffectiveRule()
 	switch {
 	case s.State == Down:
-		if s.Crashed && !restartsInPlace(&v) && s.DownFor < CrashRestartDelay && l.Rule.Acks > 0 {
+		if s.Crashed && !restartsInPlace(&v) && !v.passedComparison() && s.DownFor < CrashRestartDelay && l.Rule.Acks > 0 {
 			return nil // a failover is faster than crash recovery
 		}
 		if readOnlyFallback(&v) {
@@ -248,6 +253,9 @@ func actPrimary(v InstanceView) []Step {
 				ReadOnly: true,
 				Reason:   "primary's disk is full; serving reads only",
 			}}
+		}
+		if v.awaitsComparison() {
+			return nil
 		}
 		return []Step{{Action: Start, Reason: "primary is down; will open once its standbys have caught up"}}
 	case leaseExpiring(v) && s.Open: // even if PostgreSQL is unresponsive
@@ -340,6 +348,10 @@ func actStandby(v InstanceView) []Step {
 		return []Step{{Action: Start, Standby: true, Reason: "standby is down"}}
 	case s.Upstream != name && (s.Receiver != "" || s.Upstream != ""): // it may have missed the election
 		return []Step{{Action: Detach, Epoch: l.Epoch, Reason: "a new epoch has started"}}
+	case missingWAL(&v) != nil && s.Upstream != "": // a reverted store has used its epoch again
+		return []Step{{Action: Detach, Epoch: l.Epoch, Reason: "instance has commits that the primary lacks"}}
+	case missingWAL(&v) != nil:
+		return nil
 	case v.Source == nil || v.Source.Epoch != l.Epoch || v.Source.Incarnation != l.Primary:
 		return nil
 	case s.Upstream == name && s.UpstreamAddress == v.Source.StreamAddress():
@@ -360,6 +372,9 @@ func actStandby(v InstanceView) []Step {
 				Epoch:  l.Epoch,
 				Reason: fmt.Sprintf("upstream was promoted to timeline %d outside pgctl", own),
 			}}
+		}
+		if hasCaughtUp(&v) {
+			return []Step{{Action: RecordCurrent, Reason: "standby has caught up since its host restarted"}}
 		}
 		return reconcileSlots(v)
 	case s.Upstream == name:
@@ -385,7 +400,7 @@ func followOrRewind(v InstanceView) []Step {
 			Reason:          reason,
 		}}
 	case Diverged:
-		if v.Source.CheckpointTimeline != v.Source.Timeline || dataLossAccepted(&l, s.Timeline) {
+		if v.Source.CheckpointTimeline != v.Source.Timeline || reasonNotToRewind(&v) != "" || outranksCandidate(&v) {
 			return nil
 		}
 		return []Step{{Action: Rewind, Epoch: l.Epoch, Timeline: v.Source.Timeline, Reason: reason}}

@@ -89,8 +89,8 @@ func chooseCandidate(v View, recruits []*Member) (best *Member, waiting string) 
 		return nil, "waiting for an election promise from " + v.nameOf(p.To)
 	}
 	if len(recruits) == 0 {
-		if at := slices.IndexFunc(v.Members, func(m Member) bool { return m.rolledBack() }); at >= 0 {
-			return nil, v.Members[at].Instance + " was rolled back to an older state; " + dataLossHint(l.Cluster)
+		if at := slices.IndexFunc(v.Members, func(m Member) bool { return v.reverted(&m) }); at >= 0 {
+			return nil, v.Members[at].Instance + " has gone back in time; " + dataLossHint(l.Cluster)
 		}
 		return nil, cmp.Or(unregisteredReason(v), "no instance has joined the election yet")
 	}

@@ -41,6 +41,11 @@ func Check(v View, d Decision) error {
 			return violation("%s", reason)
 		}
 	}
+	if next.Phase == model.Steady && old.ColdStart == model.ColdComparing {
+		if reason := checkResumedCold(v, next); reason != "" {
+			return violation("%s", reason)
+		}
+	}
 	if next.Phase == model.Steady && old.Phase == model.Promoting {
 		if reason := checkSteady(v, next); reason != "" {
 			return violation("%s", reason)
@@ -207,6 +212,17 @@ func checkChoice(v View, next model.Leadership) string {
 	for _, m := range recruits {
 		if Rank(&old, m.Report.Promise.Position, m.Report.Parent).Compare(own) > 0 {
 			return m.Instance + " has more WAL than the elected instance"
+		}
+	}
+	return ""
+}
+
+// checkResumedCold verifies that a cold primary keeps its timeline only if no member can have WAL beyond its own.
+func checkResumedCold(v View, next model.Leadership) string {
+	for i := range v.Members {
+		m := &v.Members[i]
+		if !m.inContact() || hasData(m) && (!m.Report.Stored.Known() || v.storedWAL(m).Compare(next.ChosenAt) > 0) {
+			return m.Instance + " may have more WAL than the primary that resumes"
 		}
 	}
 	return ""

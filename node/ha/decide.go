@@ -58,6 +58,9 @@ func Decide(v View) Decision {
 	if d, lost := markLostIncarnations(v); lost {
 		return d
 	}
+	if d, changed := recordRevert(v); changed {
+		return d
+	}
 	d := decidePhase(v)
 	if d.Next == nil {
 		d.Resume = pausedBlockers(&v)
@@ -155,7 +158,8 @@ func decideBootstrapping(v View) Decision {
 }
 
 // decideUnknown handles a store that may be out of date. It recovers automatically only if an open primary
-// still has the standbys that its own durable sync rule requires. Every other case needs an operator.
+// still has the standbys that its own durable sync rule requires, or if there is a [currentSuperset]. Every other case
+// needs an operator.
 func decideUnknown(v View) Decision {
 	if r := v.Request; r != nil && r.Failover {
 		return manualFailover(v)
@@ -176,6 +180,10 @@ func decideUnknown(v View) Decision {
 				"standbys confirmed that %s is the primary in epoch %d, ahead of the restored store; resuming",
 				m.Instance, m.Report.HighestEpoch)
 		}
+	}
+	if m := currentSuperset(&v); m != nil {
+		return commit(v, electionAfterRestore(v, m), model.SeverityInfo, model.EventPrimaryVerified, m.Incarnation,
+			"%s has kept running and has the WAL of all other instances; continuing from it", m.Instance)
 	}
 
 	choose := fmt.Sprintf("choose a primary with pgctl failover %s --to INSTANCE", v.Leadership.Cluster)
@@ -224,6 +232,12 @@ func commit(
 	e.Epoch = next.Epoch
 	if next.Phase != model.Recruiting || next.Epoch != v.Leadership.Epoch {
 		next.CatchUp = nil
+	}
+	if next.Phase == model.Steady || next.Phase == model.Unknown {
+		next.ColdStart = ""
+	}
+	if next.Phase == model.Steady {
+		next.Revert = nil
 	}
 	return Decision{Next: &next, Events: []model.Event{e}}
 }

@@ -70,7 +70,22 @@ func CheckDivergence(l *model.Leadership, local Local, s PostgresStatus, source 
 		return Incompatible, fmt.Sprintf(
 			"promoted outside pgctl to timeline %d, which belongs to another instance", own)
 	}
+	if t, found := reusedTimeline(s, source); found {
+		return Incompatible, fmt.Sprintf("local timeline %d comes from another promotion than the primary's", t)
+	}
 	return compareHistories(s, source)
+}
+
+// reusedTimeline returns a timeline that began with another record than the source's of the same ID. A store that was
+// reverted with its hosts allocates IDs again.
+func reusedTimeline(s PostgresStatus, source Source) (_ model.Timeline, found bool) {
+	for _, own := range s.Origins {
+		differs := func(o model.TimelineOrigin) bool { return o.Timeline == own.Timeline && o != own }
+		if slices.ContainsFunc(source.Origins, differs) {
+			return own.Timeline, true
+		}
+	}
+	return 0, false
 }
 
 // sameOrigins reports whether all timelines that the instance reached without its agent, up to own, come from the same

@@ -31,6 +31,10 @@ func (r *Report) SameState(o *Report) bool {
 		r.Epoch == o.Epoch &&
 		r.End.Timeline == o.End.Timeline &&
 		r.Cold == o.Cold &&
+		r.AwaitsComparison == o.AwaitsComparison &&
+		r.Stored == o.Stored &&
+		r.Acknowledged == o.Acknowledged &&
+		equalPointees(r.Missing, o.Missing) &&
 		r.Archive == o.Archive &&
 		r.Parent == o.Parent &&
 		r.Upstream == o.Upstream &&

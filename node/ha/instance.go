@@ -26,6 +26,9 @@ type InstanceView struct {
 	// LeaseAcquired is true if the instance has held a lease, possibly expired by now, since the cluster
 	// began to use leases.
 	LeaseAcquired bool `json:"leaseAcquired,omitempty"`
+	// ComparedIn is the last epoch in which this agent has seen [InstanceView.IsBeingCompared]. It is kept only in
+	// memory, so that no snapshot of a disk brings it back.
+	ComparedIn model.Epoch `json:"comparedIn,omitempty"`
 }
 
 // Local is the durable state of one incarnation, stored beside its data directory. The agent fsyncs each
@@ -57,6 +60,9 @@ type Local struct {
 	// Cold is true from when a new daemon finds PostgreSQL stopped until the instance has all WAL of a steady primary.
 	// Its disk may have been reverted to a snapshot meanwhile, so it may lack commits that it has acknowledged.
 	Cold bool `json:"cold,omitempty"`
+	// Acknowledged is a recent record boundary up to which the instance, as the primary, had all acknowledgements that
+	// its commits need. Later WAL may have had them too.
+	Acknowledged model.Position `json:"acknowledged,omitzero"`
 	// Restarted is the last model.Instance.Restart that was carried out.
 	Restarted uint64 `json:"restarted,omitempty"`
 	// FailsafePrimary is the primary that has announced that its failsafe checks include this incarnation.
@@ -85,6 +91,12 @@ func (l *Local) RecordFollow(s Step) {
 	} else {
 		l.MaxTimeline = max(l.MaxTimeline, s.Timeline)
 	}
+}
+
+// RecordRule updates l for a step that applies a sync rule. The result must be durable before the rule is written.
+func (l *Local) RecordRule(s Step) {
+	l.Rule = &RuleVersion{Epoch: s.Epoch, Version: s.Rule.Version}
+	l.Cold = false // only a steady primary gets such a step
 }
 
 // RuleVersion identifies a sync rule. A primary never writes an older rule than the last one it wrote.
@@ -133,8 +145,10 @@ type PostgresStatus struct {
 	// primary, and once ReplayDone is true.
 	Origins []model.TimelineOrigin `json:"origins,omitempty"`
 	// Position is the end of the local WAL. Elections rely on it, so it is left unknown rather than
-	// understated, as it would be just after a restart (P6).
+	// understated, as it would be just after a restart (P6). While PostgreSQL is down, it is known only after ScanWAL.
 	Position model.Position `json:"position"`
+	// Acknowledged is the latest result of [Observation.AcknowledgedWAL], which becomes Local.Acknowledged.
+	Acknowledged model.Position `json:"acknowledged,omitzero"`
 	// Replayed is the replay LSN of a standby.
 	Replayed model.LSN `json:"replayed"`
 	// ReplayDone is true if a standby has replayed all local WAL.
@@ -237,7 +251,8 @@ const (
 	Start          Action = "start"         // start PostgreSQL, by default closed and without an upstream
 	Stop           Action = "stop"          // stop PostgreSQL within Step.Timeout
 	Detach         Action = "detach"        // durably remove the upstream and stop the WAL receiver
-	ScanWAL        Action = "scanwal"       // find the end of WAL in the files of a standby that cannot be queried
+	ScanWAL        Action = "scanwal"       // find the end of WAL in the files of an instance that cannot be queried
+	RecordCurrent  Action = "current"       // durably clear Local.Cold
 	RecordPromise  Action = "promise"       // durably raise Local.Promise to Step.Epoch
 	Follow         Action = "follow"        // stream from the Source under the member name of Step.Epoch
 	CatchUp        Action = "catchup"       // stream from another recruit under a name that is in no sync rule

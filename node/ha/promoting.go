@@ -52,31 +52,25 @@ func promote(v View, best *Member, reason string) Decision {
 	if lossy {
 		reason = "an operator accepted a loss: " + reason
 	}
-	next.Phase, next.Primary = model.Promoting, best.Incarnation
+	next.Phase, next.Primary, next.ChosenAt = model.Promoting, best.Incarnation, best.position()
 	durations := model.FailoverDurations{Detection: next.DetectionTime, Election: v.PhaseAge}
 	durations.Election += unaccounted(&v, durations.Total())
 	next.History = append(next.History, model.TimelineRecord{
 		Timeline: number, Epoch: next.Epoch, Primary: best.Incarnation,
 		Parent: best.position().Timeline, State: model.TimelineAllocated, Reason: reason,
 		Durations: durations, Mode: next.Mode, DataLossAccepted: lossy,
+		Comparison: comparisonOf(&v), AfterRevert: next.Revert != nil && len(next.Revert.Instances) > 0,
 	})
 	for i := range next.History { // Rank needs the fork points of failed promotions
 		if r := &next.History[i]; r.Timeline == best.position().Timeline && r.State != model.TimelineSteady {
 			r.Parent, r.Switch = best.Report.Parent.Timeline, best.Report.Parent.End
 		}
 	}
-	d := commit(v, next, model.SeverityInfo, model.EventPrimaryElected, best.Incarnation,
+	return commit(v, next, model.SeverityInfo, model.EventPrimaryElected, best.Incarnation,
 		"%s; promoting it to timeline %d", reason, number)
-	for i := range v.Members {
-		if m := &v.Members[i]; m != best && m.rolledBack() {
-			d.Events = append(d.Events, event(v, model.SeverityWarning, model.EventPromiseRefused, m.Incarnation,
-				"excluded from the election: %s", m.describeRollback()))
-		}
-	}
-	return d
 }
 
-// highestTimeline returns the highest timeline ID in history, in any member's report, or reserved.
+// highestTimeline returns the highest timeline ID in history, on any member, in a repository, or reserved.
 func highestTimeline(v View, history []model.TimelineRecord) model.Timeline {
 	highest := v.Leadership.ReservedTimeline
 	for _, record := range history {
@@ -84,7 +78,7 @@ func highestTimeline(v View, history []model.TimelineRecord) model.Timeline {
 	}
 	for i := range v.Members {
 		r := &v.Members[i].Report
-		highest = max(highest, r.End.Timeline)
+		highest = max(highest, r.End.Timeline, r.Archive.HighestTimeline)
 		if r.Promise != nil {
 			highest = max(highest, r.Promise.Position.Timeline)
 		}
@@ -108,6 +102,9 @@ func decidePromoting(v View) Decision {
 	}
 	if reason := promotionFailure(v, primary); reason != "" {
 		return abortPromotion(v, primary, reason)
+	}
+	if d, late := compareLateMembers(v, primary); late {
+		return d
 	}
 	p := reportedPromotion(v, primary)
 	if p == nil || !primary.inContact() { // the new rule could make a dead primary indispensable
@@ -288,7 +285,8 @@ func completePromotion(v View, primary *Member, p *Promotion) Decision {
 		proven = nil
 	}
 	next := clone(l)
-	next.Phase, next.SteadyEpoch, next.Serving, next.Switchover = model.Steady, l.Epoch, true, nil
+	next.Phase, next.SteadyEpoch, next.Switchover = model.Steady, l.Epoch, nil
+	next.Serving = l.Serving || l.ColdStart == "" // a new cluster that has merely restarted still waits for its standbys
 	next.Rule = model.SyncRule{Primary: primary.Incarnation, Standbys: proven, Acks: acks, Version: nextVersion(&l)}
 	next.NextRule, next.Joint = nil, nil
 	record := &next.History[len(next.History)-1]

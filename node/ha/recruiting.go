@@ -26,16 +26,25 @@ func decideRecruiting(v View) Decision {
 		return commit(v, next, model.SeverityError, model.EventFailoverCancelled, l.Switchover.To,
 			"manual failover cancelled: %s %s", v.nameOf(l.Switchover.To), reason)
 	}
+	if l.ColdStart == model.ColdComparing {
+		return decideComparison(v, old)
+	}
 	if resumable(v, old) {
 		return resume(v, old)
 	}
 	recruits, incarnations := recruitsOf(v)
+	if pausedColdStart(&v) && len(recruits) == 0 {
+		return Decision{Waiting: v.nameOf(l.Rule.Primary) + " cannot continue as the primary; " + pausedHint(l.Cluster)}
+	}
 	catchUp := monitorCatchUp(v, incarnations)
 	if catchUp.Next != nil {
 		return catchUp
 	}
 	if l.Mode == model.Quorum && !hasElectionQuorum(&l, incarnations) && (l.Switchover == nil || !l.Switchover.Lossy) {
 		return Decision{Waiting: cmp.Or(catchUp.Waiting, missingQuorumReason(v, ElectionRule(&l), incarnations))}
+	}
+	if waiting := forkWaitReason(&v, incarnations); waiting != "" {
+		return Decision{Waiting: waiting}
 	}
 	if l.RequiresLease() {
 		if waiting := leaseWaitReason(v, recruits); waiting != "" {
@@ -46,6 +55,9 @@ func decideRecruiting(v View) Decision {
 		if to := v.member(p.To); to != nil && to.inContact() {
 			return Decision{Waiting: "waiting for an election promise from " + to.Instance}
 		}
+	}
+	if waiting := comparisonWaitReason(&v, recruits); waiting != "" {
+		return Decision{Waiting: cmp.Or(catchUp.Waiting, waiting)}
 	}
 	return elect(v, recruits, incarnations, catchUp)
 }
@@ -167,7 +179,7 @@ func resumable(v View, old *Member) bool {
 		return false
 	}
 	r := old.Report
-	if r.End.Compare(old.HighWater) < 0 { // restored from a snapshot that included memory
+	if r.End.Compare(old.HighWater) < 0 || v.reverted(old) { // to a snapshot that included memory
 		return false
 	}
 	return !promotedExternally(&v.Leadership, old.Incarnation, r.End.Timeline) && r.Primary && r.State == Running &&
@@ -207,6 +219,10 @@ func resume(v View, old *Member) Decision {
 func recruitsOf(v View) ([]*Member, IncarnationSet) {
 	l := &v.Leadership
 	all, incarnations := promisedMembers(v)
+	if pausedColdStart(&v) {
+		all = slices.DeleteFunc(all, func(m *Member) bool { return m.Incarnation != l.Rule.Primary })
+		return all, IncarnationSet{l.Rule.Primary: len(all) > 0}
+	}
 	if l.Mode != model.Quorum || l.Switchover != nil && l.Switchover.Lossy {
 		return all, incarnations
 	}
@@ -246,7 +262,7 @@ func promisedMembers(v View) ([]*Member, IncarnationSet) {
 		// An operator who accepts data loss may choose a foreign or rolled-back member.
 		named := switchover != nil && switchover.Lossy && switchover.To == m.Incarnation
 		if m.inContact() && p != nil && p.Epoch == v.Leadership.Epoch && p.Position.Known() &&
-			(named || !onForeignTimeline(v.Leadership, m) && !m.rolledBack()) &&
+			(named || !onForeignTimeline(v.Leadership, m) && !v.reverted(m)) &&
 			m.Report.IncarnationLost == "" && m.Report.State != Initializing && m.Report.State != Absent &&
 			(v.Leadership.SystemID == "" || m.Report.SystemID == v.Leadership.SystemID) && failsafeEligible(v, m) {
 			recruits = append(recruits, m)
@@ -276,6 +292,9 @@ func onForeignTimeline(l model.Leadership, m *Member) bool {
 func decideRequest(v View, primary *Member) Decision {
 	l, r := v.Leadership, v.Request
 	if r.Failover {
+		if d, asked := returnToFork(v); asked {
+			return d
+		}
 		if reason, failed := primaryFailed(&v, primary); !failed {
 			if reason != "" {
 				reason = ": " + reason
@@ -481,12 +500,14 @@ func manualFailover(v View) Decision {
 	case to == nil:
 		return Decision{Rejection: model.Errorf(model.CodeInvalid,
 			"a manual failover requires a target instance").At("to")}
+	case checkNothingAhead(&v) != nil:
+		return Decision{Rejection: checkNothingAhead(&v)}
 	case l.Phase == model.Unknown:
 		if refused := checkRestoreTarget(v, to); refused != nil {
 			return Decision{Rejection: refused}
 		}
 		return failoverAfterRestore(v, to)
-	case l.Switchover != nil && l.Switchover.To == r.To && l.Switchover.Lossy == r.AllowDataLoss:
+	case l.Switchover != nil && l.Switchover.To == r.To && l.Switchover.Lossy == r.AllowDataLoss && !l.Switchover.Fence:
 		return Decision{Accepted: true}
 	}
 	_, incarnations := recruitsOf(v)
@@ -499,6 +520,9 @@ func manualFailover(v View) Decision {
 		return Decision{Rejection: refused}
 	}
 	next := clone(l)
+	if l.ColdStart != "" {
+		next.ColdStart = model.ColdElecting
+	}
 	if directSwitchover(&l) {
 		next.Epoch++
 	}

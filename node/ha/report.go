@@ -89,6 +89,7 @@ func NewReport(v InstanceView, obs Observation, activity Activity) Report {
 	unguarded := v.Unguarded()
 	r.Details.GuardError = unguarded
 	r.NewerRule = newerRule(&l, &obs)
+	describeColdStart(&r, &v)
 	if g := obs.Guard; unguarded != "" && g.Required && g.FailingFor > GuardTimeout && r.Failure == "" {
 		r.Failure = "required guard is unavailable: " + g.Failure
 	}
@@ -135,8 +136,12 @@ func NewReport(v InstanceView, obs Observation, activity Activity) Report {
 	if r.State != Running {
 		r.LastError = activity.LastError
 	}
-	if obs.State == Down && obs.Crashed && !restarting(v, activity) && !restartsInPlace(&v) && r.Failure == "" {
+	expected := restartsInPlace(&v) || v.IsBeingCompared() || v.passedComparison()
+	if obs.State == Down && obs.Crashed && !restarting(v, activity) && !expected && r.Failure == "" {
 		r.Failure = "PostgreSQL exited unexpectedly"
+	}
+	if !restarting(v, activity) && r.Failure == "" {
+		r.Failure = staleElection(&v)
 	}
 	return r
 }
@@ -235,6 +240,8 @@ func IncarnationLost(v InstanceView, obs Observation, found string) string {
 		return UnfinishedRewind(v.Leadership, obs.Local)
 	case lockedOutForGood(&v, &obs):
 		return "pgctl's roles were locked out when it stopped, so it cannot be examined or rewound"
+	case missingWAL(&v) != nil:
+		return "" // it stays as it is until an operator decides
 	}
 	obs.Delayed = v.Postgres.Delayed
 	if ends, old := needsRemovedWAL(obs, v.Source); old {
@@ -248,9 +255,8 @@ func IncarnationLost(v InstanceView, obs Observation, found string) string {
 		switch divergence, reason := CheckDivergence(&v.Leadership, local, obs.PostgresStatus, *v.Source); {
 		case divergence == Incompatible:
 			return reason
-		case divergence == Diverged && dataLossAccepted(&v.Leadership, obs.Timeline):
-			return "data directory may hold the only copy of commits lost in a manual failover; " +
-				"keeping it instead of rewinding"
+		case divergence == Diverged:
+			return reasonNotToRewind(&v)
 		}
 	}
 	return ""
@@ -261,6 +267,18 @@ func IncarnationLost(v InstanceView, obs Observation, found string) string {
 func lockedOutForGood(v *InstanceView, obs *Observation) bool {
 	l, self := &v.Leadership, v.Self.Incarnation
 	return obs.LockedOut && l.Phase == model.Steady && l.Primary != self && obs.Upstream != self.MemberName(l.Epoch)
+}
+
+// reasonNotToRewind returns why a diverged instance must be copied anew, so that its data directory is kept, or "".
+func reasonNotToRewind(v *InstanceView) string {
+	const keeping = "; keeping it instead of rewinding"
+	switch {
+	case dataLossAccepted(&v.Leadership, v.Postgres.Timeline):
+		return "data directory may hold the only copy of commits lost in a manual failover" + keeping
+	case mayHoldLostCommits(v):
+		return "data directory has WAL that was not compared when all hosts restarted" + keeping
+	}
+	return ""
 }
 
 // dataLossAccepted reports whether a failover with data loss or a store restore may have left acknowledged

@@ -58,6 +58,7 @@ func electionAfterRestore(v View, to *Member) model.Leadership {
 	next := clone(l)
 	next.Epoch = max(max(l.Epoch, highestEpoch(v))+restoreGap, model.Epoch(l.Revision)*restoreGap)
 	next.Phase, next.Primary, next.SteadyEpoch = model.Recruiting, "", l.Epoch // disregard earlier elections
+	next.ColdStart = ""
 	trustOnly(&next, to.Incarnation)
 	adoptTimeline(&next, to)
 	fence := model.TimelineRecord{

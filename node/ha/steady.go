@@ -21,6 +21,13 @@ func decideSteady(v View) Decision {
 
 	reason, failed := primaryFailed(&v, primary)
 	switch {
+	case primary != nil && awaitsComparison(&l, primary):
+		if failed {
+			if d := startFailover(v, primary, reason); d.Next != nil {
+				return d
+			}
+		}
+		return startComparison(v, primary)
 	case failed:
 		d := startFailover(v, primary, reason)
 		if d.Next != nil || !runningDiskFull(primary) {
@@ -40,6 +47,9 @@ func decideSteady(v View) Decision {
 	}
 	if reserved, due := reserveTimeline(v); due && d.Next == nil {
 		d = reserved
+	}
+	if noted, due := recordMissing(v); due && d.Next == nil {
+		d = noted
 	}
 	if moved, due := moveForSpace(v, primary); due && d.Next == nil {
 		d = moved
@@ -91,7 +101,7 @@ func openNewCluster(v View, complete bool, d Decision) Decision {
 func startFailover(v View, primary *Member, reason string) Decision {
 	l := v.Leadership
 	if l.Paused {
-		return Decision{Waiting: reason + "; automatic failover is paused (pgctl cluster resume " + l.Cluster + ")"}
+		return Decision{Waiting: reason + "; " + pausedHint(l.Cluster)}
 	}
 	if primary != nil && primary.inContact() && primary.crashed() && v.Crashes > 1 &&
 		primary.IdleFor <= ProgressTimeout {
@@ -142,6 +152,10 @@ func canRecruit(v View) (missing string, ok bool) {
 	return "", true
 }
 
+func pausedHint(cluster string) string {
+	return "automatic failover is paused (pgctl cluster resume " + cluster + ")"
+}
+
 // dataLossHint ends the messages about elections that cannot complete safely.
 func dataLossHint(cluster string) string {
 	return fmt.Sprintf("to accept data loss, run pgctl failover %s --to INSTANCE --allow-data-loss", cluster)
@@ -151,8 +165,8 @@ func dataLossHint(cluster string) string {
 func missingQuorumReason(v View, rule model.SyncRule, r IncarnationSet) string {
 	var names []string
 	for _, incarnation := range rule.Standbys {
-		if m := v.member(incarnation); m != nil && m.rolledBack() {
-			names = append(names, m.describeRollback())
+		if m := v.member(incarnation); m != nil && v.reverted(m) {
+			names = append(names, v.describeRevert(m))
 		} else if !r[incarnation] {
 			names = append(names, v.nameOf(incarnation))
 		}
@@ -165,17 +179,13 @@ func missingQuorumReason(v View, rule model.SyncRule, r IncarnationSet) string {
 		return fmt.Sprintf("%s was promoted outside pgctl and no other instance is known to have "+
 			"all acknowledged commits; inspect its data; %s", primary, hint)
 	}
-	if m := v.member(rule.Primary); m != nil && m.rolledBack() {
-		primary = m.describeRollback()
+	if m := v.member(rule.Primary); m != nil && v.reverted(m) {
+		primary = v.describeRevert(m)
 	}
 	if rule.Acks == 0 || len(names) == 0 {
 		return fmt.Sprintf("only %s has all acknowledged commits and must be brought back; %s", primary, hint)
 	}
 	return fmt.Sprintf("a safe failover needs %s or enough of %v; %s", primary, names, hint)
-}
-
-func (m *Member) describeRollback() string {
-	return fmt.Sprintf("%s (rolled back to an older state; it once had WAL up to %s)", m.Instance, m.HighWater)
 }
 
 // reconcileRule advances a pending rule change, or requests the next step towards the sync rule that the spec

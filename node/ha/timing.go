@@ -90,6 +90,9 @@ const (
 	SlowRetryInterval   = 5 * time.Minute
 )
 
+// ArchiveTimeout is how long a cluster whose instances have all restarted waits for the answer of its repositories.
+const ArchiveTimeout = 5 * time.Second
+
 // Crashes and shutdowns.
 const (
 	// CrashLoopThreshold is the number of exits after which a restart no longer counts as progress by itself.

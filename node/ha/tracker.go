@@ -41,6 +41,8 @@ type memberTracker struct {
 	removals       []time.Duration
 	highWater      model.Position // see Member.HighWater
 	quietUntil     time.Duration  // impairment warnings are suppressed until then
+	askingSince    time.Duration  // zero unless the answer of the repositories is pending
+	silent         bool           // out of contact at the last observation
 }
 
 // NewClusterTracker returns an empty tracker. now is the current observer time.
@@ -68,7 +70,8 @@ func (t *ClusterTracker) Observe(v *View, now time.Duration) {
 	t.now = now
 	prepared := l.Switchover != nil && l.Switchover.Prepared
 	stopped := t.stopped || v.Spec.Instances == 0 // the time until the start counts toward no timeout
-	if stopped || t.epoch != l.Epoch || t.phase != l.Phase || t.prepared != prepared {
+	newPhase := t.epoch != l.Epoch || t.phase != l.Phase
+	if stopped || newPhase || t.prepared != prepared {
 		t.epoch, t.phase, t.prepared, t.stopped, t.since = l.Epoch, l.Phase, prepared, v.Spec.Instances == 0, now
 		t.unblockedAt = now
 	}
@@ -105,6 +108,7 @@ func (t *ClusterTracker) Observe(v *View, now time.Duration) {
 			p.flushedAt = min(p.flushedAt+elapsed, now)
 		}
 		p.observe(member, primary, l.Epoch, now)
+		p.observeColdStart(member, newPhase, now)
 		member.HighWater = p.updateHighWater(&l, member)
 		if catchUp != t.catchUp && catchUp.Incarnation == member.Incarnation {
 			p.progressAt = now // a new catch-up gets the full timeout
@@ -167,6 +171,25 @@ func (p *memberTracker) observe(member, primary *Member, epoch model.Epoch, now 
 	}
 }
 
+// observeColdStart maintains Member.AskingFor. It also gives a cold member the full timeout when it returns, and when a
+// new phase lets it start.
+func (p *memberTracker) observeColdStart(m *Member, newPhase bool, now time.Duration) {
+	r := &m.Report
+	if r.Cold && (p.silent && m.inContact() || newPhase && r.State == Down && r.Stored.Known()) {
+		p.progressAt = now
+	}
+	p.silent = !m.inContact()
+
+	switch {
+	case r.Archive.Answer != model.ArchivePending || p.silent:
+		p.askingSince = 0
+	case p.askingSince == 0:
+		p.askingSince = now
+	default:
+		m.AskingFor = now - p.askingSince
+	}
+}
+
 // fullFor maintains and returns Member.FullFor.
 func (p *memberTracker) fullFor(r *Report, now time.Duration) time.Duration {
 	if !r.outOfSpace() {
@@ -184,12 +207,7 @@ func (p *memberTracker) fullFor(r *Report, now time.Duration) time.Duration {
 // on a record boundary.
 func (p *memberTracker) updateHighWater(l *model.Leadership, m *Member) model.Position {
 	r := &m.Report
-	var steady model.TimelineRecord // may be from an earlier epoch if the primary resumed
-	for _, steady = range slices.Backward(l.History) {
-		if steady.State == model.TimelineSteady {
-			break
-		}
-	}
+	steady := l.LastSteady() // may be from an earlier epoch if the primary resumed
 	if p.highWater.Timeline != steady.Timeline || l.Phase == model.Unknown || r.State == Initializing {
 		p.highWater = model.Position{}
 	}

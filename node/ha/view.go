@@ -131,6 +131,8 @@ type Member struct {
 	// timeline; for the primary, the highest of any member. A member that later reports less was rolled back,
 	// for example to a VM snapshot, and may lack commits that it acknowledged.
 	HighWater model.Position `json:"highWater,omitzero"`
+	// AskingFor is how long the member has been waiting for the first answer of the repositories.
+	AskingFor time.Duration `json:"askingFor,omitempty"`
 }
 
 // State is the run state of an instance.
@@ -193,6 +195,15 @@ type Report struct {
 	Replayed model.LSN `json:"replayed"`
 	// Cold is Local.Cold.
 	Cold bool `json:"cold,omitempty"`
+	// AwaitsComparison is true for a cold primary that stays stopped until it has been compared with the other copies.
+	AwaitsComparison bool `json:"awaitsComparison,omitempty"`
+	// Stored is the end of the WAL while that cannot grow, and unknown otherwise. Unlike a promise, it leaves out a torn
+	// last record as soon as replay has got there.
+	Stored model.Position `json:"stored,omitzero"`
+	// Acknowledged is Local.Acknowledged. It is left out while the instance is an open primary in the steady phase.
+	Acknowledged model.Position `json:"acknowledged,omitzero"`
+	// Missing is set while the instance keeps WAL that the primary lacks because hosts went back in time.
+	Missing *model.MissingWAL `json:"missing,omitempty"`
 	// Archive is what the repositories hold. A cold instance asks them; any other reports what it happens to know.
 	Archive model.ArchivedWAL `json:"archive,omitzero"`
 	// Parent is where the current timeline forked, according to the instance's own history file.
@@ -356,6 +367,8 @@ func (m *Member) promotionBlocker() string {
 		return m.Tags.PromotionBlocker()
 	case m.Report.DiskFull:
 		return "its disk is full"
+	case m.Report.Missing != nil:
+		return "its history has forked from the primary's"
 	}
 	return ""
 }
@@ -371,6 +384,8 @@ func (m *Member) syncBlocker() string {
 		return "it replicates from " + m.Tags.From
 	case m.Report.DiskFull:
 		return "its disk is full"
+	case m.Report.Missing != nil:
+		return "its history has forked from the primary's"
 	}
 	return ""
 }
@@ -408,13 +423,6 @@ func (m *Member) failed() bool { return m.HostStatus.failed(m.Age) }
 // hasReport reports whether m.Report describes the assigned incarnation.
 func (m *Member) hasReport() bool {
 	return m.Report.Incarnation == m.Incarnation && m.Incarnation != ""
-}
-
-// rolledBack reports whether m's promise has less WAL than m once had. It may then lack commits that it
-// acknowledged.
-func (m *Member) rolledBack() bool {
-	p := m.Report.Promise
-	return p != nil && p.Position.Known() && p.Position.Compare(m.HighWater) < 0
 }
 
 // crashed reports whether m has failed and PostgreSQL is down.

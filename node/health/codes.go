@@ -59,6 +59,15 @@ var (
 	codeFailoverPaused = problems.Declare("failover-paused",
 		"An operator has paused automatic failover.")
 
+	codeComparisonRunning = problems.Declare("comparison-running",
+		"The primary's host has restarted, and its WAL is being compared with the other copies.")
+	codeReverted = problems.Declare("reverted",
+		"Instances have gone back in time, as after a revert to a snapshot, and the cluster has no primary.")
+	codeRepositoryAhead = problems.Declare("repository-ahead",
+		"All instances have restarted, and the repository has WAL that none of them has.")
+	codeCommitsMissing = problems.Declare("commits-missing",
+		"An instance has acknowledged commits that the primary lacks, and is kept as it is.")
+
 	codeSyncStandbyMissing = problems.Declare("sync-standby-missing",
 		"Commits wait for no standby, although they should.")
 	codeSyncCountDiffers = problems.Declare("sync-count-differs",

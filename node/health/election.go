@@ -14,6 +14,10 @@ import (
 // checkRecruiting reports an election in progress, and the instances it is waiting for.
 func (h *Check) checkRecruiting() {
 	l := h.Leadership
+	if h.checkRevert() || h.checkColdStart() {
+		return
+	}
+
 	p := api.Problem{
 		Code:    codeElectionRunning,
 		Level:   api.LevelDown,
@@ -88,6 +92,10 @@ func (h *Check) checkPromoting() {
 
 // checkUnknown reports a leadership that may be outdated because the store was restored or recovered.
 func (h *Check) checkUnknown() {
+	if h.checkRevert() {
+		return
+	}
+
 	p := api.Problem{
 		Code:       codePrimaryUnknown,
 		Level:      api.LevelDown,
@@ -106,14 +114,25 @@ func (h *Check) checkUnknown() {
 			p.Hint = fmt.Sprintf("it is confirmed automatically once its standbys respond, "+
 				"unless it has seen changes that the restored state lacks; "+
 				"in that case run pgctl failover %s --to %s", h.Cluster.Name, p.Instance)
+			p.Command = h.failoverCommand(p.Instance, false)
 		}
 	}
 
 	if p.Level == api.LevelDown {
 		p.Hint = fmt.Sprintf("compare the WAL positions in pgctl show %s, then run pgctl failover %[1]s --to %s",
 			h.Cluster.Name, h.mostAdvanced())
+		if h.knowsAllPositions() {
+			p.Command = h.failoverCommand(h.mostAdvanced(), false)
+		}
 	}
 	h.Add(p)
+}
+
+// knowsAllPositions reports whether every instance answers with the end of its WAL.
+func (h *Check) knowsAllPositions() bool {
+	return !slices.ContainsFunc(h.Instances, func(i *model.Instance) bool {
+		return h.Unreachable(i.Incarnation) || h.live[i.Incarnation].LSN == 0
+	})
 }
 
 func (h *Check) checkStandby(i *model.Instance) {
@@ -131,6 +150,8 @@ func (h *Check) checkStandby(i *model.Instance) {
 	live, reported := h.live[i.Incarnation]
 	text, failed := h.failure(i)
 	switch {
+	case live.Missing != nil && !i.Reinit:
+		h.explainMissingCommits(&p, i)
 	case h.isFull(i):
 		h.explainFullStandby(&p, i)
 	case failed:

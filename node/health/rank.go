@@ -16,6 +16,7 @@ var symptoms = []model.ProblemCode{
 	codePrimaryClosed,
 	codeCommitsBlocked,
 	codeSwitchoverRunning,
+	codeComparisonRunning,
 	codeElectionRunning,
 	codeElectionBlocked,
 	codePromotionRunning,
@@ -66,7 +67,7 @@ func (h *Check) dependsOn(symptom *api.Problem, host string) bool {
 	switch symptom.Code {
 	case codePrimaryUnavailable:
 		return symptom.Host == host
-	case codeElectionRunning, codeSwitchoverRunning:
+	case codeComparisonRunning, codeElectionRunning, codeSwitchoverRunning:
 		former, ok := h.Instance(h.Leadership.Rule.Primary)
 		return ok && former.Host == host
 	}

@@ -48,6 +48,8 @@ func (e *executor) execute(ctx context.Context, task node.Task) error {
 		return e.standby.detach(ctx, task)
 	case ha.ScanWAL:
 		return e.startup.readWALEnd(ctx)
+	case ha.RecordCurrent:
+		return e.standby.recordCurrent()
 	case ha.RecordPromise:
 		return e.standby.promise(task)
 	case ha.Follow, ha.CatchUp:

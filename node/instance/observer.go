@@ -11,6 +11,7 @@ import (
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/postgres/wal"
 )
 
 const (
@@ -55,6 +56,7 @@ type observer struct {
 	commitWaits     commitWaits
 	origins         []model.TimelineOrigin
 	originsOf       walIdentity
+	acknowledged    model.Position
 }
 
 // walIdentity changes whenever the origins of an instance's timelines may have.
@@ -140,6 +142,9 @@ func (o *observer) describe(ctx context.Context, obs *node.Observation, seen con
 		if err := o.pg.VerifyPosition(); model.CodeOf(err) == model.CodeRefused {
 			obs.DirectoryError = err.Error()
 		}
+		obs.Position = o.startup.stoppedEnd()
+	} else {
+		o.startup.forgetStoppedEnd()
 	}
 	if obs.State == ha.Running {
 		o.startup.starting.Store(false)
@@ -315,6 +320,11 @@ func (o *observer) describePrimary(
 	if names := seen.SyncNames; names == st.runtime.SyncNames {
 		obs.SyncStandbys = model.SyncRule{Standbys: config.SyncMembers(names), Acks: config.RequiredAcks(names)}
 	}
+	// WAL is also flushed page by page, so a position at the end of a page may be within a record.
+	if acked := obs.AcknowledgedWAL(seen.SyncNames == ""); acked.Known() && acked.LSN%wal.PageSize != 0 {
+		o.acknowledged = acked
+	}
+	obs.Acknowledged = o.acknowledged
 	obs.UpSincePromotion = st.proof.promotedPID == seen.PID && !st.runtime.SyncUnverified && !st.proof.inDoubt()
 }
 

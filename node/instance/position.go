@@ -6,6 +6,7 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/ha"
 )
 
 // positionInterval is the time between samples of the WAL position. A data directory that was replaced by an older
@@ -52,4 +53,16 @@ func (r *positionRecorder) Reconcile(ctx context.Context, task node.Task) error 
 	}
 	r.recorded = previous
 	return nil
+}
+
+// recordAcknowledged maintains ha.Local.Acknowledged on a primary. Should its standbys be reverted to snapshots while it
+// is down, only that tells its last WAL from WAL that no client was told of.
+func recordAcknowledged(state *stateStore) ReconcilerFunc {
+	return func(_ context.Context, task node.Task) error {
+		v := &task.View
+		if !v.Postgres.Acknowledged.Known() || v.Leadership.Mode != model.Quorum || len(v.Members) < 2 {
+			return nil
+		}
+		return state.updateLocal(func(l *ha.Local) { l.Acknowledged = v.Postgres.Acknowledged })
+	}
 }

@@ -50,7 +50,7 @@ func (s *primarySteps) confirm(ctx context.Context, task node.Task) error {
 		FromAsync: (current == "" || unverified) && desired != "",
 		ToAsync:   current != "" && desired == "",
 		Set: func(ctx context.Context, names string) error {
-			if err := s.state.updateLocal(func(l *ha.Local) { l.Rule = &version }); err != nil {
+			if err := s.state.updateLocal(func(l *ha.Local) { l.RecordRule(task.Step) }); err != nil {
 				return err
 			}
 			return s.config.update(ctx, func(rc *runtimeConfig) {
@@ -117,8 +117,7 @@ func (s *primarySteps) open(ctx context.Context, task node.Task) error {
 		})
 	}
 
-	version := ha.RuleVersion{Epoch: task.Epoch, Version: task.Rule.Version}
-	if err := s.state.updateLocal(func(l *ha.Local) { l.Rule = &version }); err != nil {
+	if err := s.state.updateLocal(func(l *ha.Local) { l.RecordRule(task.Step) }); err != nil {
 		return err
 	}
 	_, names := syncStandbyNames(task.Step)

@@ -65,6 +65,7 @@ func orderedReconcilers(deps Deps, c *components) Reconciler {
 			activity: c.observer.activity,
 		},
 		&positionRecorder{env: e},
+		recordAcknowledged(state),
 		ReconcilerFunc(c.senders.reserveForMembers),
 		checkpointAfterPromotion(e.pg, state),
 		when(isStandby,

@@ -106,6 +106,11 @@ func (s *standbySteps) promise(task node.Task) error {
 	})
 }
 
+// recordCurrent durably records that the instance has all that it may have acknowledged before its host restarted.
+func (s *standbySteps) recordCurrent() error {
+	return s.state.updateLocal(func(l *ha.Local) { l.Cold = false })
+}
+
 // follow records the source's timeline, then streams from the source under the epoch's application_name and opens
 // for reads. An instance that only catches up from another recruit is still in an election and is not opened.
 func (s *standbySteps) follow(ctx context.Context, task node.Task) error {

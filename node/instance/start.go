@@ -42,6 +42,13 @@ func (s *startSteps) start(ctx context.Context, task node.Task) error {
 	s.state.locked(func(st *protocolState) { st.settings.invalidate() })
 	s.slots.prepareStart(&task)
 
+	s.startup.forgetStoppedEnd()
+	if !task.Standby { // it has passed its comparison, if it needed one
+		if err := s.state.updateLocal(func(l *ha.Local) { l.Cold = false }); err != nil {
+			return err
+		}
+	}
+
 	err := s.configureAndStart(ctx, task)
 	// Fall back within this step. A failed step of a primary causes a failover, to an instance with the same spec.
 	for exitedDuringStartup(err) && (s.undoAlterSystem(err) || s.trial.startFailed(err)) {

@@ -21,7 +21,7 @@ type startupTracker struct {
 	recovery    control.StartupMonitor
 	detachedPID int            // postmaster that was started without an upstream and has had none since
 	walEnd      model.Position // end of WAL according to the files
-	walEndPID   int            // postmaster that was running when walEnd was read
+	walEndPID   int            // postmaster that was running when walEnd was read, or 0
 }
 
 // earlyExit returns the error of a previous start that appeared to succeed. The start step does not wait for a
@@ -62,6 +62,25 @@ func (t *startupTracker) readWALEnd(ctx context.Context) error {
 	t.walEnd = end
 	t.walEndPID = pid
 	return nil
+}
+
+// stoppedEnd returns what readWALEnd has found since PostgreSQL last ran, or an unknown position.
+func (t *startupTracker) stoppedEnd() model.Position {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.walEndPID != 0 {
+		return model.Position{}
+	}
+	return t.walEnd
+}
+
+// forgetStoppedEnd must be called before PostgreSQL can write WAL, and whenever it is seen to run.
+func (t *startupTracker) forgetStoppedEnd() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.walEndPID == 0 {
+		t.walEnd = model.Position{}
+	}
 }
 
 // observe detects a starting standby that is waiting for more WAL. After readWALEnd it is presented as running and

@@ -123,6 +123,16 @@ func (s *stateStore) updateLocal(change func(*ha.Local)) error {
 	return nil
 }
 
+// markCold sets ha.Local.Cold for an existing data directory. It takes effect even if it cannot be persisted.
+func (s *stateStore) markCold() error {
+	if s.snapshot().local.SystemID == "" {
+		return nil
+	}
+	err := s.updateLocal(func(l *ha.Local) { l.Cold = true })
+	s.locked(func(st *protocolState) { st.local.Cold = true })
+	return err
+}
+
 // updateRuntime changes the runtime configuration. The change is durable before it can be observed. The caller holds
 // configurator.mu.
 func (s *stateStore) updateRuntime(change func(*runtimeConfig)) error {

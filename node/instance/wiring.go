@@ -102,13 +102,18 @@ func openComponents(deps Deps, self model.Instance, cluster model.Cluster) (*com
 	if err != nil {
 		return nil, err
 	}
-	pid, _, _, _ := processes.Find(pg.PGData())
+	pid, _, _, running := processes.Find(pg.PGData())
 	c.trial, err = loadSpecTrial(stateDir(pg.Dir()), pid)
 	if err != nil {
 		return nil, err
 	}
 	if owner := c.state.snapshot().local.Incarnation; owner != "" && owner != self.Incarnation {
 		return nil, model.Errorf(model.CodeRefused, "%s belongs to incarnation %s", pg.Dir(), owner)
+	}
+	if !running {
+		if err := c.state.markCold(); err != nil {
+			log.Warn("failed to record that PostgreSQL was found stopped", "error", err)
+		}
 	}
 
 	if err := retireOtherIncarnations(c.env, &cluster, deps.Leadership); err != nil {

@@ -18,9 +18,9 @@ const (
 
 // subjects are the first words of the kinds of events that belong under an incident.
 var subjects = []string{
-	"commits", "connections", "disk", "durability", "failover", "guard", "incarnation", "instance", "memory", "outage",
-	"primary", "promise", "promotion", "recruit", "replay", "rule", "slot", "standby", "step", "switchover", "timeline",
-	"vip", "wal", "wraparound",
+	"commits", "comparison", "connections", "disk", "durability", "failover", "guard", "incarnation", "instance",
+	"memory", "outage", "primary", "promotion", "recruit", "replay", "revert", "rule", "slot", "standby", "step",
+	"switchover", "timeline", "vip", "wal", "wraparound",
 }
 
 // account is one incident among the facts.
@@ -56,8 +56,8 @@ func (f *facts) incidents(limit int) []api.Incident {
 
 // gather finds the instances and events of the incident.
 func (a *account) gather(until time.Time) {
-	a.former = cmp.Or(a.evidence.of(model.EventPrimaryFailed, model.EventSwitchoverStarted).first().Instance,
-		a.primaryAt(a.from), nameless)
+	deposed := a.evidence.of(model.EventPrimaryFailed, model.EventSwitchoverStarted, model.EventComparisonStarted)
+	a.former = cmp.Or(deposed.first().Instance, a.primaryAt(a.from), nameless)
 	a.successor = cmp.Or(a.evidence.of(model.EventPrimarySteady).last().Instance, a.former)
 	if len(a.promotions) > 0 {
 		a.successor = cmp.Or(a.nameOf(a.promotions[len(a.promotions)-1]), "another instance")
@@ -70,7 +70,7 @@ func (a *account) gather(until time.Time) {
 	}
 	a.related = a.events.where(func(e model.Event) bool {
 		inTime := !e.At.Before(a.from) && !e.At.After(until)
-		return (inTime && slices.Contains(subjects, e.Kind.Subject())) || a.isDivergence(e)
+		return (inTime && slices.Contains(subjects, e.Kind.Subject())) || a.isDivergence(e) || a.isLateEvidence(e)
 	})
 }
 
@@ -107,6 +107,8 @@ func (a *account) title() (api.IncidentKind, string) {
 		return api.IncidentSwitchover, "abandoned switchover from " + a.former
 	case a.ongoing:
 		return api.IncidentOutage, "outage"
+	case a.evidence.has(model.EventComparisonStarted):
+		return api.IncidentOutage, "restart of the host of " + a.former
 	case a.restarted():
 		return api.IncidentOutage, "crash and restart of " + a.former
 	}
@@ -120,7 +122,8 @@ func (a *account) handedOver() bool {
 }
 
 func (a *account) restarted() bool {
-	return a.evidence.has(model.EventInstanceCrashed, model.EventMemoryExhausted, model.EventPrimarySteady)
+	return a.evidence.has(model.EventInstanceCrashed, model.EventMemoryExhausted, model.EventPrimarySteady,
+		model.EventComparisonStarted)
 }
 
 func (a *account) code() model.ProblemCode {

@@ -19,9 +19,12 @@ func (a *account) loss() (api.DataLoss, string) {
 	accepted := func(r model.TimelineRecord) bool { return r.DataLossAccepted }
 	replaced := a.events.between(a.from, a.to).has(model.EventRestoreReplaced, model.EventClusterCreated,
 		model.EventMigrationCutover)
+	verdict, reason, reverted := a.lossByRevert()
 	switch {
 	case slices.ContainsFunc(a.promotions, accepted):
-		return api.DataLossPossible, "an operator forced the failover and accepted a loss"
+		return api.DataLossPossible, "an operator forced the failover and accepted a loss" + a.describeAcceptedLoss()
+	case reverted:
+		return verdict, reason
 	case a.ongoing:
 		return api.DataLossUnknown, "the incident is not over"
 	case replaced:
@@ -37,9 +40,9 @@ func (a *account) loss() (api.DataLoss, string) {
 	case a.restarted() && a.mayHaveHadUnsafeCommits():
 		return api.DataLossPossible, "a setting had lowered synchronous_commit; with off, a crash can lose the last commits"
 	case a.restarted():
-		return api.DataLossNone, "crash recovery keeps every commit that did not use synchronous_commit=off"
+		return api.DataLossNone, "crash recovery keeps every commit that did not use synchronous_commit=off; " + a.basis()
 	}
-	return api.DataLossNone, a.former + " remained the primary"
+	return api.DataLossNone, a.former + " kept running, and remained the primary"
 }
 
 // mayHaveHadUnsafeCommits reports whether synchronous_commit may have been lowered when the incident began.
@@ -64,7 +67,7 @@ func (a *account) lossByFailover() (api.DataLoss, string) {
 	case len(inherited) > 0:
 		return api.DataLossPossible, "the new primary has found that " + inherited.first().Message
 	case examined && !hasCommits:
-		return api.DataLossNone, a.successor + " has every commit that was found on " + a.former
+		return api.DataLossNone, a.successor + " has every commit that was found on " + a.former + "; " + a.basis()
 	case asynchronous && hasCommits:
 		return api.DataLossPossible, "replication was asynchronous, and WAL has been found that the new primary lacks"
 	case asynchronous:
@@ -75,7 +78,7 @@ func (a *account) lossByFailover() (api.DataLoss, string) {
 		return api.DataLossPossible, "only for sessions that had lowered synchronous_commit; " + a.successor +
 			" has every other acknowledged commit"
 	}
-	return api.DataLossNone, a.successor + " has every commit that waited for a standby"
+	return api.DataLossNone, a.successor + " has every commit that waited for a standby; " + a.basis()
 }
 
 // describeUnsafeCommits quotes the warning that names the settings, if the event log still has it.

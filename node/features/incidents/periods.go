@@ -99,7 +99,7 @@ func (f *facts) periods() (merged []period) {
 // electionStarts are the kinds of events that begin an election or a switchover, or turn the latter into the former.
 var electionStarts = []model.EventKind{
 	model.EventPrimaryFailed, model.EventFailoverManual, model.EventSwitchoverStarted, model.EventSwitchoverFailed,
-	model.EventPrimarySlow, model.EventPrimaryStopped,
+	model.EventPrimarySlow, model.EventPrimaryStopped, model.EventComparisonStarted,
 }
 
 // elections returns the periods from the deposing of a primary until there was one again.

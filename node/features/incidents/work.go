@@ -48,7 +48,12 @@ func (a *account) responseOf(e model.Event) string {
 		return "gave up a promotion of " + e.Instance
 	case model.EventPrimarySteady:
 		return "promoted " + e.Instance + " on " + e.Host
+	case model.EventComparisonStarted:
+		return "compared " + e.Instance + " with the other copies"
 	case model.EventPrimaryResumed:
+		if e.Details.Comparison != nil {
+			return "started " + e.Instance + " again"
+		}
 		return "kept " + e.Instance + " as the primary, since it was healthy"
 	case model.EventInstanceCrashed, model.EventMemoryExhausted:
 		return "restarted " + e.Instance
@@ -88,7 +93,7 @@ func (a *account) repairOf(e model.Event) string {
 func (a *account) tasks() (all []string) {
 	for _, p := range a.status.Problems {
 		remains := a.ongoing || p.Instance == a.former || p.Concern == api.ConcernRedundancy || a.isLostSlot(p)
-		if !a.latest || !remains {
+		if (!a.latest || !remains) && !a.holdsMissingCommits(p.Instance) {
 			continue
 		}
 

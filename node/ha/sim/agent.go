@@ -65,6 +65,10 @@ type agent struct {
 	walWaitSince    time.Duration
 	scannedPID      uint64 // postmaster whose end of WAL was found by ha.ScanWAL
 	downSince       time.Duration
+	scannedEnd      model.Position // found by ha.ScanWAL while PostgreSQL is down
+	comparedIn      model.Epoch
+	acknowledged    model.Position
+	answerAt        time.Duration // when the repository answers a cold instance; 0 until it is asked
 }
 
 // wake schedules the agent's next iteration, replacing any that is pending.
@@ -119,6 +123,10 @@ func (w *World) onObserve(h int, id uint64) {
 	if a.op.active && !a.op.step.Preemptible() {
 		v.Postgres.Busy = string(a.op.step.Action)
 	}
+	if v.IsBeingCompared() {
+		a.comparedIn = l.Epoch
+	}
+	v.ComparedIn = a.comparedIn
 	v.UnackedFor, a.ackLag = a.replies.Update(&v, &observed, w.now)
 	w.resolveSource(h, &v)
 	w.applyCascade(h, &v)

@@ -11,7 +11,7 @@ import (
 // so one that is promoted outside pgctl archives nothing.
 func (w *World) archive(h int) {
 	p := &w.hosts[h].pg
-	if !w.Archive && !mutation.RestoreAfterPromise.On() || !p.primary || !p.conf.open ||
+	if !w.Archive && w.Repository == NoRepository && !mutation.RestoreAfterPromise.On() || !p.primary || !p.conf.open ||
 		p.conf.names == namesBlocking || w.intN(3) > 0 {
 		return
 	}

@@ -45,7 +45,7 @@ func (w *World) confirm(h int, o *operation) stageResult {
 		}
 		return nextStage
 	case 2, 6:
-		w.updateLocal(h, func(l *ha.Local) { l.Rule = &ha.RuleVersion{Epoch: o.step.Epoch, Version: o.step.Rule.Version} })
+		w.updateLocal(h, func(l *ha.Local) { l.RecordRule(o.step) })
 		return nextStage
 	case 3:
 		return w.setNames(h, o, namesBlocking)
@@ -205,7 +205,7 @@ func (w *World) open(h int, o *operation) stageResult {
 		}
 		return stepDone
 	case o.stage == 1:
-		w.updateLocal(h, func(l *ha.Local) { l.Rule = &ha.RuleVersion{Epoch: o.step.Epoch, Version: o.step.Rule.Version} })
+		w.updateLocal(h, func(l *ha.Local) { l.RecordRule(o.step) })
 		return nextStage
 	}
 	if !w.applyConfig(h, o, func(s *runtimeConfig) { s.names, s.open = w.namesOf(o.step.Rule, o.step.Epoch), true }) {

@@ -150,6 +150,7 @@ func (w *World) evaluate(s int) {
 	}
 	if d.Next != nil {
 		w.checkPromotion(&v, d.Next)
+		w.checkComparison(&v, d.Next)
 		w.checkDataCenters(now, &d)
 		if w.OnDecision != nil {
 			w.OnDecision(v, d)

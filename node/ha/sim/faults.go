@@ -46,6 +46,8 @@ const (
 	Starvation                       // the processes of one host or all wait for a CPU
 	Stutter                          // a daemon is stopped for part of every second
 	Firewall                         // a host drops new connections to PostgreSQL
+	HostSnapshot                     // the disks of some hosts are copied
+	HostRevert                       // some hosts lose power, and return to their snapshots
 	numFaults
 )
 
@@ -60,7 +62,7 @@ var faultNames = [...]string{
 	"restart ordered", "pause", "connection lost", "older data put back", "all stand still", "secession",
 	"store restored", "redeclared", "disk full", "deaf server elected", "server with an empty disk",
 	"all daemons gone", "slot lost", "clock step", "WAL does not pass", "replay paused", "data center lost",
-	"starvation", "stutter", "firewall",
+	"starvation", "stutter", "firewall", "snapshot", "revert",
 }
 
 // String returns the name of f in scripts and coverage reports.

@@ -52,6 +52,10 @@ type host struct {
 
 	disk disk
 	pg   postgres
+
+	snapshot *snapshot
+	untried  bool // the data directory was made for this walk, and has had no agent yet
+	raftLog  raftLog
 }
 
 // disk holds the state files that the agent keeps beside the data directory.
@@ -128,7 +132,7 @@ func (x *host) bootstrap(i model.Instance, first record, leads bool) {
 		Format: 1, Cluster: cluster, Instance: i.Name, Incarnation: i.Incarnation,
 		SystemID: fmt.Sprint(first.id), MaxTimeline: 1,
 	}
-	x.disk.runtimeConfig = runtimeConfig{names: namesBlocking}
+	x.disk.runtimeConfig, x.untried = runtimeConfig{names: namesBlocking}, true
 	p := &x.pg
 	p.exists, p.incarnation, p.standbySignal, p.clean, p.checkpoint = true, i.Incarnation, !leads, true, 1
 	p.wal.append(first)
@@ -236,6 +240,10 @@ func (w *World) ensureAgent(h int) {
 		x.disk.local.Incarnation != "" && x.disk.local.Incarnation != i.Incarnation {
 		w.setAside(h, i.Incarnation)
 	}
+	if x.pg.state == ha.Down && x.disk.local.SystemID != "" && !x.untried {
+		x.disk.local.Cold = true
+	}
+	x.untried = false
 	w.wake(h, w.localDelay())
 }
 

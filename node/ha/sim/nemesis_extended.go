@@ -33,6 +33,10 @@ func (w *World) injectExtended(f Fault, h int) bool {
 		w.injectStarvation(h)
 	case Firewall:
 		w.raiseFirewall(h, 2*w.longDuration(), w.intN(3) == 0)
+	case HostSnapshot:
+		w.takeSnapshots(w.drawHosts(h))
+	case HostRevert:
+		return w.revertHosts(w.drawHosts(h))
 	case Stutter:
 		w.stutter(h, w.now+w.longDuration())
 	}

@@ -30,15 +30,16 @@ func (w *World) observe(h int) ha.Observation {
 	if up := d.runtimeConfig.upstream; up.set {
 		o.Upstream, o.UpstreamAddress = w.memberName(h, up), w.hosts[up.host].name
 	}
-	o.StandbySignal = p.standbySignal
+	o.StandbySignal, o.Archive = p.standbySignal, w.askRepository(h)
 	if p.state == ha.Down {
 		if a.downSince == 0 {
 			a.downSince = w.now
 		}
 		o.Crashed, o.DownFor = d.runtimeConfig.started, w.now-a.downSince
 		o.OutOfMemory = o.Crashed && p.oomKilled && d.runtimeConfig.open
+		o.Position = a.scannedEnd
 	} else {
-		a.downSince = 0
+		a.downSince, a.scannedEnd = 0, model.Position{}
 	}
 	w.observeWALWait(h, &o)
 	if p.stopping || o.State != ha.Running {
@@ -146,6 +147,10 @@ func (w *World) observePrimary(h int, o *ha.Observation) {
 	o.Progress = uint64(p.flushed)
 	o.CheckpointTimeline = p.checkpoint
 	o.SyncStandbys = model.SyncRule{Standbys: w.rules[p.conf.names].members, Acks: w.rules[p.conf.names].acks}
+	if acknowledged := o.AcknowledgedWAL(p.conf.names == namesEmpty); acknowledged.Known() {
+		a.acknowledged = acknowledged
+	}
+	o.Acknowledged = a.acknowledged
 	if len(p.waiting) > 0 {
 		o.CommitWait = time.Millisecond + w.longestWait(p)
 	}

@@ -105,10 +105,9 @@ func (w *World) execute(h int, o *operation) stageResult {
 	case ha.Detach:
 		return w.detach(h, o)
 	case ha.ScanWAL:
-		if !w.hosts[h].pg.needsWAL() {
-			return stepFailed("the standby received more WAL or is not yet consistent")
-		}
-		w.hosts[h].agent.scannedPID = w.hosts[h].pg.pid
+		return w.scanWAL(h)
+	case ha.RecordCurrent:
+		w.updateLocal(h, func(l *ha.Local) { l.Cold = false })
 		return stepDone
 	case ha.RecordPromise:
 		return w.promise(h, o)
@@ -136,6 +135,20 @@ func (w *World) execute(h int, o *operation) stageResult {
 		return stepDone // not modeled
 	}
 	return stepFailed("unknown action")
+}
+
+// scanWAL mirrors startupTracker.readWALEnd in node/instance.
+func (w *World) scanWAL(h int) stageResult {
+	a, p := &w.hosts[h].agent, &w.hosts[h].pg
+	switch {
+	case p.state == ha.Down:
+		a.scannedEnd = p.wal.position(p.wal.end())
+	case p.needsWAL():
+		a.scannedPID = p.pid
+	default:
+		return stepFailed("the standby received more WAL or is not yet consistent")
+	}
+	return stepDone
 }
 
 // applyConfig changes the runtimeConfig over three calls: persist it, write the configuration files, reload.
@@ -233,7 +246,7 @@ func (w *World) start(h int, o *operation) stageResult {
 		if x.disk.local.SystemID == "" {
 			w.adopt(h, p.timeline(), 0)
 		}
-		p.standbySignal = o.step.Standby
+		p.standbySignal, x.disk.local.Cold = o.step.Standby, x.disk.local.Cold && o.step.Standby
 		return nextStage
 	case 1:
 		if !w.applyConfig(h, o, func(s *runtimeConfig) {

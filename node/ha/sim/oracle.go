@@ -79,6 +79,9 @@ func (w *World) acknowledge(h int, c waiter) {
 	if w.oracle.ackerByEpoch == nil {
 		w.oracle.ackerByEpoch = map[model.Epoch]model.Incarnation{}
 	}
+	if w.actsOnLostUpdates(h) {
+		return
+	}
 	switch other, known := w.oracle.ackerByEpoch[epoch]; {
 	case !known:
 		w.oracle.ackerByEpoch[epoch] = p.incarnation
@@ -156,6 +159,7 @@ func (w *World) checkPromotion(v *ha.View, next *model.Leadership) {
 // observeLeadership counts and checks a committed leadership change.
 func (w *World) observeLeadership(old, next model.Leadership) {
 	phase := phaseOf(old, next)
+	w.checkNoFalseAlarm(&next)
 	w.timelineReused = w.timelineReused || w.restored && next.Phase == model.Promoting
 	if phase != "" {
 		w.Tally.Phases[phase]++
@@ -234,6 +238,10 @@ func (w *World) checkReadFencing() {
 
 // checkDurability checks I1: the primary on h has every acknowledged commit.
 func (w *World) checkDurability(h int, l model.Leadership) {
+	if w.reverts.happened {
+		w.strandCommits(h)
+		return
+	}
 	if w.dataLost(h) || l.Mode == model.Lease {
 		return // a later primary is checked instead
 	}

@@ -146,7 +146,7 @@ func (w *World) launch(h int, detached bool) {
 		return
 	}
 	w.pids++
-	p.oomKilled = false
+	p.oomKilled, w.hosts[h].agent.scannedEnd = false, model.Position{}
 	p.pid, p.state, p.primary = w.pids, ha.Starting, false
 	p.conf, p.detached = p.files, detached
 	p.streamed, p.blocked, p.promote, p.stopping, p.sessions = false, false, false, false, false

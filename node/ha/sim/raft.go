@@ -72,7 +72,7 @@ func (w *World) onRaft() {
 	case w.now-r.quorumAt > time.Duration(500+w.intN(700))*time.Millisecond:
 		candidates := make([]int, 0, servers)
 		for s := range servers {
-			if w.canAppend(s) {
+			if w.canAppend(s) && w.canWin(s) {
 				candidates = append(candidates, s)
 			}
 		}
@@ -95,6 +95,8 @@ func (w *World) onRaft() {
 	w.checkReadFencing()
 	w.checkWriteAvailability()
 	w.runOperator()
+	w.reconcileRaftLogs()
+	w.runRevertOperator()
 }
 
 // retransmit models TCP on replication connections: lost data is resent, and connections over a cut link
@@ -123,9 +125,10 @@ func (w *World) retransmit() {
 // elect makes s the Raft leader, with the latest state and a new controller.
 func (w *World) elect(s int) {
 	r := &w.raft
-	if r.leader == s {
+	if r.leader == s || !w.canWin(s) {
 		return
 	}
+	w.revertStore(s)
 	w.tracef(s, "becomes Raft leader")
 	w.count("election of a server")
 	r.leader, r.quorumAt = s, w.now
@@ -147,6 +150,9 @@ func (w *World) onSync(h int) {
 // one.
 func (w *World) syncState(h int) bool {
 	x := &w.hosts[h]
+	if x.raftLog.hasLostUpdates {
+		return false // see reconcileRaftLogs
+	}
 	newest := -1
 	for s := range servers {
 		if s != h && w.running(s) && w.reaches(h, s) && w.reaches(s, h) {
@@ -191,7 +197,7 @@ func (w *World) hasStoreContact(h int) bool {
 // quorum is reachable.
 func (w *World) linearize(h int) bool {
 	l := w.raft.leader
-	if l < 0 || !w.hasQuorum(l) || !w.reaches(h, l) || !w.reaches(l, h) {
+	if l < 0 || !w.hasQuorum(l) || !w.reaches(h, l) || !w.reaches(l, h) || w.hosts[h].raftLog.hasLostUpdates {
 		return false
 	}
 	x := &w.hosts[h]

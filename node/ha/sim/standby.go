@@ -128,6 +128,7 @@ func (w *World) rewind(h int, o *operation) stageResult {
 		if p.rewinding = true; from < 0 || !w.canConnect(h, from) {
 			return stageResult{lost: "pg_rewind was interrupted"}
 		}
+		w.checkRewind(h, from)
 		p.wal.corrupt(p.wal.commonPrefix(&w.hosts[from].pg.wal), &w.hosts[from].pg.wal)
 		p.flushed, p.replayed, x.disk.recordedEnd = p.wal.end(), min(p.replayed, p.wal.end()), 0
 		return stageResult{next: true, delay: w.MinRewindTime + time.Duration(50+w.intN(1500))*time.Millisecond}
@@ -269,6 +270,9 @@ func (w *World) maybeReconcile(h int, l model.Leadership) {
 		w.reload(h)
 	}
 	x.disk.recordedEnd = p.flushed
+	if p.primary && a.observed.Acknowledged.Known() {
+		x.disk.local.Acknowledged = a.observed.Acknowledged
+	}
 	switch {
 	case p.primary && p.checkpoint != p.timeline():
 		w.after(w.localDelay()*4, evCheckpointDone, h, 0, p.pid)

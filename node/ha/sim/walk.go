@@ -118,6 +118,9 @@ func (o *Options) drawExtended() {
 	if r.IntN(8) == 0 {
 		o.add(Firewall, 6)
 	}
+	if r.IntN(8) == 0 {
+		o.addReverts(r)
+	}
 }
 
 // add adds f with a weight of about 1/part of all faults.
@@ -132,6 +135,9 @@ func (o *Options) normalize() {
 	o.SpecChanges = slices.Contains(o.Faults, SpecChange)
 	if o.Permanent == PermanentDiskFull {
 		o.NoFailover = 0 // otherwise no candidate may be left
+	}
+	if slices.Contains(o.Faults, HostRevert) {
+		o.Faults = slices.DeleteFunc(o.Faults, func(f Fault) bool { return slices.Contains(notWithReverts, f) })
 	}
 	o.Faults = slices.DeleteFunc(o.Faults, func(f Fault) bool {
 		return f == ExternalPromotion && slices.Contains(o.Faults, StoreRestored) || // see restore.go

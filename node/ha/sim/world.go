@@ -30,6 +30,7 @@ type Options struct {
 	DataCenters      int                        // number of data centers, at most 3; 0 means 1
 	SpecChanges      bool                       // Acks, Strict, Lease and ReadFencing may change
 	Archive          bool                       // standbys may restore WAL from an archive
+	Repository       RepositoryState            // how the archive answers cold instances
 	LongTransactions bool                       // standbys may need more WAL to accept connections (P12)
 	RaftOnDataDisk   bool                       // a stalled disk also stalls Raft, and the daemon reports it
 	LastingPauses    bool                       // no operator resumes paused replay
@@ -87,6 +88,7 @@ type World struct {
 	timelineReused     bool // a timeline ID may have been reallocated since a restore
 
 	oracle   oracle
+	reverts  revertOracle
 	Injected []Injection
 	Tally    Tally
 	history  []string
