@@ -46,8 +46,12 @@ func decideComparison(v View, old *Member) Decision {
 			return electInstead(v, m.Instance+" may have more WAL than "+old.Instance)
 		}
 	}
-	if waiting := archiveWaitReason(&v, old.Report.Stored); waiting != "" {
+	if waiting := awaitedArchive(&v); waiting != "" {
 		return Decision{Waiting: waiting}
+	}
+	if archived := archiveBeyond(&v, old.Report.Stored); archived.Known() {
+		return Decision{Waiting: fmt.Sprintf("the repository has WAL up to %s, which no instance has; %s",
+			archived, dataLossHint(v.Leadership.Cluster))}
 	}
 
 	d := resume(v, old)
@@ -102,12 +106,15 @@ func describeAwaited(m *Member) string {
 	return fmt.Sprintf("hosts have restarted; waiting for the WAL position of %s: %s", m.Instance, m.status())
 }
 
-// mayYetAnswer reports whether m is making progress, or has been silent only briefly.
+// mayYetAnswer reports whether m is making progress, or has been silent only briefly. A former primary that still runs
+// gives no position, since it may resume, but it tells how far its commits were acknowledged.
 func (v *View) mayYetAnswer(m *Member) bool {
 	if !m.inContact() {
 		return !m.failed() && !m.dead()
 	}
-	return min(v.PhaseAge, m.IdleFor) < ProgressTimeout
+	runs := m.Report.Primary && m.Incarnation == v.Leadership.Rule.Primary && v.Leadership.Switchover == nil
+	_, chosen := v.Leadership.Chosen()
+	return (!runs || chosen) && min(v.PhaseAge, m.IdleFor) < ProgressTimeout
 }
 
 // vouched reports whether the recruits that have kept running suffice for the election. In lease mode any one does,
@@ -137,11 +144,10 @@ func comparisonWaitReason(v *View, recruits []*Member) string {
 		return waiting
 	}
 
-	if ahead := beyondRecruits(v); len(ahead) > 0 {
-		return fmt.Sprintf("%s has WAL up to %s, which no candidate has; %s",
-			v.nameOf(ahead[0].Incarnation), ahead[0].End, dataLossHint(v.Leadership.Cluster))
+	if ahead := beyondRecruits(v); ahead != "" {
+		return ahead + "; " + dataLossHint(v.Leadership.Cluster)
 	}
-	return archiveWaitReason(v, highestRank(v, recruits))
+	return awaitedArchive(v)
 }
 
 // comparisonOf returns what the election in v rests on, or nil if it needs no comparison.
@@ -159,14 +165,14 @@ func comparisonOf(v *View) *model.Comparison {
 		}
 	}
 
-	// Once a successor was chosen, the former primary may have been rewound.
-	if _, chosen := l.Chosen(); !chosen {
-		old := v.member(l.LastSteady().Primary)
-		if old != nil && old.Report.Stored.Timeline == l.LastSteady().Timeline && v.compared(old) {
-			c.FormerEnd = old.Report.Stored.LSN
+	steady := l.LastSteady()
+	old := v.member(steady.Primary)
+	if _, chosen := l.Chosen(); chosen { // the former primary may have changed its timeline since
+		if earlier := l.History[len(l.History)-1].Comparison; earlier != nil {
+			c.FormerEnd = earlier.FormerEnd
 		}
-	} else if earlier := l.History[len(l.History)-1].Comparison; earlier != nil {
-		c.FormerEnd = earlier.FormerEnd
+	} else if old != nil && v.compared(old) && old.Report.Stored.Timeline == steady.Timeline {
+		c.FormerEnd = old.Report.Stored.LSN
 	}
 	return c
 }
@@ -226,14 +232,10 @@ func askedArchive(v *View) (best model.ArchivedWAL) {
 	return best
 }
 
-// archiveWaitReason returns why the repositories keep an instance whose WAL ends at end from being the primary, or "".
-func archiveWaitReason(v *View, end model.Position) string {
+// awaitedArchive describes the wait for the answer of the repositories, or returns "".
+func awaitedArchive(v *View) string {
 	if askedArchive(v).Answer == model.ArchivePending {
 		return "all instances have restarted; asking the repository whether it has later WAL"
-	}
-	if archived := archiveBeyond(v, end); archived.Known() {
-		return fmt.Sprintf("the repository has WAL up to %s, which no instance has; %s",
-			archived, dataLossHint(v.Leadership.Cluster))
 	}
 	return ""
 }
@@ -338,6 +340,6 @@ func describeColdStart(r *Report, v *InstanceView) {
 	r.Stored = storedEnd(&v.Postgres)
 	r.Missing = missingWAL(v)
 	if !r.Primary || !r.Open || v.Leadership.Phase != model.Steady {
-		r.Acknowledged = v.Local.Acknowledged
+		r.Acknowledged = v.acknowledged()
 	}
 }

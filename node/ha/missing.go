@@ -33,10 +33,15 @@ func (o *Observation) AcknowledgedWAL(asynchronous bool) model.Position {
 	return model.Position{Timeline: o.End.Timeline, LSN: flushed[len(flushed)-acks]}
 }
 
+// acknowledged returns how far the instance knows its commits to have been acknowledged.
+func (v *InstanceView) acknowledged() model.Position {
+	return later(v.Local.Acknowledged, v.Postgres.Acknowledged)
+}
+
 // abandoned is WAL of a standby that lies beyond the fork of a later timeline.
 type abandoned struct {
 	by   model.TimelineRecord // the first steady timeline without it
-	fork model.LSN
+	fork model.Position
 	end  model.Position
 }
 
@@ -61,9 +66,8 @@ func abandonedWAL(v *InstanceView) (a abandoned, found bool) {
 	}
 
 	a.by = l.History[at]
-	fork := Rank(l, model.Position{Timeline: a.by.Parent, LSN: a.by.Switch}, parentOf(l, a.by.Parent))
-	a.fork = fork.LSN
-	return a, fork.Timeline == a.end.Timeline && a.end.LSN > a.fork
+	a.fork = Rank(l, model.Position{Timeline: a.by.Parent, LSN: a.by.Switch}, parentOf(l, a.by.Parent))
+	return a, a.end.Compare(a.fork) > 0
 }
 
 // parentOf returns where timeline t forked, according to the store.
@@ -85,11 +89,10 @@ func missingWAL(v *InstanceView) *model.MissingWAL {
 	if !found {
 		return nil
 	}
-	acked := v.Local.Acknowledged
-	wasAcknowledged := a.by.Mode == model.Quorum && acked.Timeline == a.end.Timeline && acked.LSN > a.fork
+	wasAcknowledged := a.by.Mode == model.Quorum && v.acknowledged().Compare(a.fork) > 0
 	formerEnd := a.by.Comparison.FormerEnd
 	if wasAcknowledged || formerEnd != 0 && a.end.LSN > formerEnd {
-		return &model.MissingWAL{Instance: v.Self.Name, From: a.fork, To: a.end}
+		return &model.MissingWAL{Instance: v.Self.Name, From: a.fork.LSN, To: a.end}
 	}
 	return nil
 }

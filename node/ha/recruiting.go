@@ -215,7 +215,8 @@ func resume(v View, old *Member) Decision {
 //
 // A member that can neither be promoted nor share its WAL is left out if the others form a quorum that
 // includes a candidate: its extra WAL then holds no acknowledged commits. The member whose promotion just
-// failed is left out likewise, but is the first to be taken back, since a retry may succeed.
+// failed is left out likewise, but is the first to be taken back, since a retry may succeed. Cold recruits do not
+// do without it, since they may have been reverted.
 func recruitsOf(v View) ([]*Member, IncarnationSet) {
 	l := &v.Leadership
 	all, incarnations := promisedMembers(v)
@@ -237,7 +238,7 @@ func recruitsOf(v View) ([]*Member, IncarnationSet) {
 				promotable = promotable || wanted || m.promotionBlocker() == ""
 			}
 		}
-		if promotable && hasElectionQuorum(l, eligible) {
+		if promotable && hasElectionQuorum(l, eligible) && (failed == "" || vouched(l, others)) {
 			return others, eligible
 		}
 	}

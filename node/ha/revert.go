@@ -65,7 +65,7 @@ func findRevert(v View) *model.Revert {
 	blocked := false
 	if awaitedMember(&v) == "" {
 		rankCopies(&v, r)
-		blocked = v.Leadership.Phase == model.Recruiting && len(beyondRecruits(&v)) > 0
+		blocked = v.Leadership.Phase == model.Recruiting && beyondRecruits(&v) != ""
 	}
 	if len(r.Instances) == 0 && len(r.Ahead) == 0 && !r.Archive.Known() && !blocked {
 		return nil
@@ -75,29 +75,36 @@ func findRevert(v View) *model.Revert {
 
 // revertedInstances returns the members that have less WAL than they are known to have had.
 func revertedInstances(v *View) (all []model.Copy) {
-	_, chosen := v.Leadership.Chosen() // members may since have been rewound
 	for i := range v.Members {
 		m := &v.Members[i]
 		end := m.Report.Stored
 		if known, ok := v.Leadership.Revert.Instance(m.Incarnation); ok {
 			all = append(all, known)
-		} else if !chosen && v.compared(m) && end.Known() && end.Compare(v.hadWAL(m)) < 0 {
+		} else if v.compared(m) && end.Known() && end.Compare(v.hadWAL(m)) < 0 {
 			all = append(all, model.Copy{Incarnation: m.Incarnation, End: end, Had: v.hadWAL(m)})
 		}
 	}
 	return all
 }
 
-// hadWAL returns how far the WAL of m is known to have reached. A primary has had all that its standbys have replayed
-// on its timeline. A torn record is never replayed, so an ordinary crash proves nothing.
+// hadWAL returns how far the WAL of m is known to have reached. All in a confirmed sync rule have had the beginning of
+// its timeline, and the primary all that any standby has replayed on it. A torn record is never replayed, so an
+// ordinary crash proves nothing.
 func (v *View) hadWAL(m *Member) model.Position {
-	had := m.HighWater
-	steady := v.Leadership.LastSteady()
-	if steady.Primary != m.Incarnation || steady.Epoch == 0 || v.Leadership.Rule.Primary != m.Incarnation {
+	l := &v.Leadership
+	had, steady := m.HighWater, l.LastSteady()
+	if steady.Epoch == 0 || steady.Primary != l.Rule.Primary { // the timeline is inherited, or the store was restored
 		return had
 	}
 
-	had = later(had, model.Position{Timeline: steady.Timeline, LSN: steady.Switch})
+	isPrimary := m.Incarnation == l.Rule.Primary
+	if isPrimary || l.Rule.HasStandby(m.Incarnation) && ElectionRule(l).Acks > 0 {
+		had = later(had, model.Position{Timeline: steady.Timeline, LSN: steady.Switch})
+	}
+	if !isPrimary {
+		return had
+	}
+
 	for i := range v.Members {
 		o := &v.Members[i]
 		r := &o.Report
@@ -201,21 +208,25 @@ func mostAdvanced(v *View) (best *Member) {
 	return best
 }
 
-// beyondRecruits returns the copies that keep a quorum of cold recruits from electing one of them.
-func beyondRecruits(v *View) []model.Copy {
+// beyondRecruits describes a copy that keeps a quorum of cold recruits from electing one of them, or returns "".
+func beyondRecruits(v *View) string {
 	l := &v.Leadership
 	recruits, incarnations := recruitsOf(*v)
 	if !needsComparison(l, recruits) || l.ColdStart == model.ColdComparing ||
 		l.Mode == model.Quorum && !hasElectionQuorum(l, incarnations) {
-		return nil
+		return ""
 	}
-	return copiesBeyond(v, highestRank(v, recruits), recruits)
-}
 
-func highestRank(v *View, recruits []*Member) model.Position {
 	e := newElection(*v, recruits)
 	furthest, _ := e.split()
-	return e.rank(furthest[0])
+	end := e.rank(furthest[0])
+	if ahead := copiesBeyond(v, end, recruits); len(ahead) > 0 {
+		return fmt.Sprintf("%s has WAL up to %s, which no candidate has", v.nameOf(ahead[0].Incarnation), ahead[0].End)
+	}
+	if archived := archiveBeyond(v, end); archived.Known() {
+		return fmt.Sprintf("the repository has WAL up to %s, which no candidate has", archived)
+	}
+	return ""
 }
 
 // copiesBeyond returns the members other than recruits that answer with WAL beyond end, if that may hold acknowledged

@@ -200,7 +200,7 @@ type Report struct {
 	// Stored is the end of the WAL while that cannot grow, and unknown otherwise. Unlike a promise, it leaves out a torn
 	// last record as soon as replay has got there.
 	Stored model.Position `json:"stored,omitzero"`
-	// Acknowledged is Local.Acknowledged. It is left out while the instance is an open primary in the steady phase.
+	// Acknowledged is Local.Acknowledged, or a later such position. It is left out for an open, steady primary.
 	Acknowledged model.Position `json:"acknowledged,omitzero"`
 	// Missing is set while the instance keeps WAL that the primary lacks because hosts went back in time.
 	Missing *model.MissingWAL `json:"missing,omitempty"`

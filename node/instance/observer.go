@@ -171,6 +171,7 @@ func (o *observer) describe(ctx context.Context, obs *node.Observation, seen con
 		o.formerEnd = seen.End.LSN
 		o.describePrimary(ctx, obs, seen, st)
 	}
+	obs.Acknowledged = o.acknowledged
 	if up := st.runtime.Upstream; up != nil && up.Outside != nil {
 		o.source.observe(obs, &seen)
 	}
@@ -324,7 +325,6 @@ func (o *observer) describePrimary(
 	if acked := obs.AcknowledgedWAL(seen.SyncNames == ""); acked.Known() && acked.LSN%wal.PageSize != 0 {
 		o.acknowledged = acked
 	}
-	obs.Acknowledged = o.acknowledged
 	obs.UpSincePromotion = st.proof.promotedPID == seen.PID && !st.runtime.SyncUnverified && !st.proof.inDoubt()
 }
 

@@ -60,7 +60,7 @@ func (r *positionRecorder) Reconcile(ctx context.Context, task node.Task) error 
 func recordAcknowledged(state *stateStore) ReconcilerFunc {
 	return func(_ context.Context, task node.Task) error {
 		v := &task.View
-		if !v.Postgres.Acknowledged.Known() || v.Leadership.Mode != model.Quorum || len(v.Members) < 2 {
+		if !v.Postgres.Primary || !v.Postgres.Acknowledged.Known() || v.Leadership.Mode != model.Quorum || len(v.Members) < 2 {
 			return nil
 		}
 		return state.updateLocal(func(l *ha.Local) { l.Acknowledged = v.Postgres.Acknowledged })

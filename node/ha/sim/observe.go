@@ -30,7 +30,7 @@ func (w *World) observe(h int) ha.Observation {
 	if up := d.runtimeConfig.upstream; up.set {
 		o.Upstream, o.UpstreamAddress = w.memberName(h, up), w.hosts[up.host].name
 	}
-	o.StandbySignal, o.Archive = p.standbySignal, w.askRepository(h)
+	o.StandbySignal, o.Archive, o.Acknowledged = p.standbySignal, w.askRepository(h), a.acknowledged
 	if p.state == ha.Down {
 		if a.downSince == 0 {
 			a.downSince = w.now

@@ -211,7 +211,11 @@ const operatorPatience = 15 * time.Second
 // best copy, or to discard an instance that has returned with missing commits. A restore is not modeled.
 func (w *World) runRevertOperator() {
 	now, s := w.raft.latest(), w.raft.leader
-	if w.Faults != nil || s < 0 || !w.hosts[s].leads || w.hosts[s].controller.request != nil {
+	if !w.reverts.happened || w.Faults != nil || s < 0 || !w.hosts[s].leads || w.hosts[s].controller.request != nil {
+		return
+	}
+	if now.leadership.Paused { // the store went back to a pause
+		w.setPaused(false)
 		return
 	}
 	if now.leadership.Phase == model.Steady {

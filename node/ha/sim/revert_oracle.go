@@ -57,7 +57,7 @@ func (w *World) answers(v *ha.View, h int, a ackedCommit) bool {
 	if !inContact || stuck || m.Report.IncarnationLost != "" || x.pg.incarnation != m.Incarnation {
 		return false
 	}
-	unfit := x.fullUntil > w.now || w.firewalled(h) || w.broken == h+1 // to be promoted, or to share its WAL
+	unfit := x.pg.primary || x.fullUntil > w.now || w.firewalled(h) || w.broken == h+1 // to share its WAL
 	return x.pg.wal.has(a.id, a.position) && !(unfit && w.beyondMark(h, a))
 }
 

@@ -228,6 +228,9 @@ func (w *World) unrecoverableReason() string {
 	if l.Phase == model.Unknown {
 		return "the store is behind"
 	}
+	if w.reverts.happened && l.Revert != nil && w.Permanent != NoPermanentFault {
+		return "a revert and a permanent fault"
+	}
 	if !l.Serving {
 		return "a new cluster waits for its members"
 	}
