@@ -55,6 +55,12 @@ func Decide(v View) Decision {
 			"an instance reports epoch %d but the store is at epoch %d; the store has lost updates",
 			highestEpoch(v), l.Epoch)
 	}
+	if m, t := forgottenTimeline(&v); m != nil {
+		next := clone(v.Leadership)
+		next.Phase = model.Unknown
+		return commit(v, next, model.SeverityError, model.EventStoreBehind, m.Incarnation,
+			"%s has served on timeline %d, which the store does not know as steady; the store has lost updates", m.Instance, t)
+	}
 	if d, lost := markLostIncarnations(v); lost {
 		return d
 	}

@@ -57,6 +57,9 @@ func abandonedWAL(v *InstanceView) (a abandoned, found bool) {
 		a.end = later(a.end, s.Position)
 	}
 	a.end = Rank(l, a.end, s.History.Parent())
+	if own, _ := l.Record(a.end.Timeline); own.State != model.TimelineSteady || !v.Local.AcceptsTimeline(l, s.Timeline) {
+		return a, false // it was promoted outside pgctl, or is on a forgotten timeline
+	}
 
 	at := slices.IndexFunc(l.History, func(r model.TimelineRecord) bool {
 		return r.State == model.TimelineSteady && r.Timeline > a.end.Timeline
@@ -91,7 +94,7 @@ func missingWAL(v *InstanceView) *model.MissingWAL {
 	}
 	wasAcknowledged := a.by.Mode == model.Quorum && v.acknowledged().Compare(a.fork) > 0
 	formerEnd := a.by.Comparison.FormerEnd
-	if wasAcknowledged || formerEnd != 0 && a.end.LSN > formerEnd {
+	if wasAcknowledged || formerEnd != 0 && a.end.Compare(model.Position{Timeline: a.fork.Timeline, LSN: formerEnd}) > 0 {
 		return &model.MissingWAL{Instance: v.Self.Name, From: a.fork.LSN, To: a.end}
 	}
 	return nil

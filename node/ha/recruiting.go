@@ -132,7 +132,7 @@ func cancelFailoverReason(v View) string {
 	}
 	v.Leadership = clone(v.Leadership)
 	v.Leadership.Switchover = nil
-	if _, incarnations := recruitsOf(v); !hasElectionQuorum(&v.Leadership, incarnations) {
+	if _, incarnations := recruitsOf(v); !hasElectionQuorum(&v.Leadership, incarnations) || beyondRecruits(&v) != "" {
 		return ""
 	}
 	return reason + "; enough instances are available to elect a primary without data loss"

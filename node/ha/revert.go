@@ -57,6 +57,34 @@ func (v *View) summarize(r *model.Revert) string {
 	return "waiting for the WAL positions of the instances"
 }
 
+// forgottenTimeline returns a member that pgctl has brought further than the store remembers, and its timeline. The
+// epochs do not show that once a reverted store has begun an election of its own.
+func forgottenTimeline(v *View) (*Member, model.Timeline) {
+	l := &v.Leadership
+	if l.Phase != model.Recruiting && l.Phase != model.Promoting {
+		return nil, 0
+	}
+
+	var allocated, settled model.Timeline
+	for _, r := range l.History {
+		allocated = max(allocated, r.Timeline)
+		if r.State == model.TimelineSteady || r.State == model.TimelineForeign { // the latter follows a restore
+			settled = max(settled, r.Timeline)
+		}
+	}
+	for i := range v.Members {
+		m := &v.Members[i]
+		switch r := &m.Report; {
+		case !m.inContact() || !hasData(m):
+		case r.Acknowledged.Timeline > settled:
+			return m, r.Acknowledged.Timeline
+		case r.Cold && r.Promise != nil && !r.Promise.Foreign && r.Stored.Timeline > allocated:
+			return m, r.Stored.Timeline
+		}
+	}
+	return nil, 0
+}
+
 // findRevert returns the evidence in v together with the instances that are on record, or nil if there is none.
 func findRevert(v View) *model.Revert {
 	v.Request = nil

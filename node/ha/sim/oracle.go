@@ -148,6 +148,8 @@ func (w *World) checkPromotion(v *ha.View, next *model.Leadership) {
 	case next.Phase == model.Steady && w.CrossDataCenter && healthy > 0 && next.Rule.Acks > 0 &&
 		!w.spansDataCenters(w.raft.latest(), next.Rule) && v.PhaseAge < ha.ProgressTimeout:
 		w.violate("I1: primary %s ignores %d healthy standbys in other data centers", next.Primary, healthy)
+	case next.Phase == model.Recruiting && next.History[len(next.History)-1].Comparison != nil:
+		// A member that has missed the comparison may have more WAL.
 	case next.Phase == model.Recruiting && rewound && primary != nil && primary.Failure == "" &&
 		primary.PortError == "" && primary.Promoted != nil &&
 		primary.Promoted.Epoch == v.Leadership.Epoch &&

@@ -228,7 +228,7 @@ func (w *World) unrecoverableReason() string {
 	if l.Phase == model.Unknown {
 		return "the store is behind"
 	}
-	if w.reverts.happened && l.Revert != nil && w.Permanent != NoPermanentFault {
+	if w.reverts.happened && l.Phase != model.Steady && w.Permanent != NoPermanentFault {
 		return "a revert and a permanent fault"
 	}
 	if !l.Serving {
