@@ -150,11 +150,17 @@ func recordMissing(v View) (d Decision, due bool) {
 
 // missedBy returns the index in l.History of the timeline whose comparison would have found the missing WAL of m, or -1.
 func missedBy(l *model.Leadership, m *Member) int {
-	missing := m.Report.Missing
-	return slices.IndexFunc(l.History, func(r model.TimelineRecord) bool {
-		return r.State == model.TimelineSteady && r.Comparison != nil && r.Switch >= missing.From &&
-			slices.Contains(r.Comparison.Absent, m.Instance)
-	})
+	missed := -1
+	for i, r := range l.History {
+		switch {
+		case r.State != model.TimelineSteady || r.Comparison == nil:
+		case r.Switch == m.Report.Missing.From:
+			return i
+		case slices.Contains(r.Comparison.Absent, m.Instance): // m may be on a timeline that the store has forgotten
+			missed = i
+		}
+	}
+	return missed
 }
 
 // returnToFork handles the request to abandon a working primary for a member that has the commits which it lacks. asked

@@ -42,6 +42,7 @@ var update = flag.Bool("update", false, "rewrite the expected output in the scri
 //	postgres state=running                      update the PostgresStatus
 //	source a epoch=2 | none                     set the Source
 //	store 6s, lease 2s, acquired, unacked 6s    set StoreAge, LeaseRemaining, LeaseAcquired, UnackedFor
+//	compared 2                                  set ComparedIn
 //	act                                         print the steps
 func TestScripts(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txt")
@@ -234,6 +235,8 @@ func (s *script) runAct(command string, words []string) []string {
 		s.act.StoreAge = duration(words[0])
 	case "unacked":
 		s.act.UnackedFor = duration(words[0])
+	case "compared":
+		s.act.ComparedIn = model.Epoch(number(words[0]))
 	case "acquired":
 		s.act.LeaseAcquired = true
 	case "lease":

@@ -66,6 +66,8 @@ func leadershipSettings(l *model.Leadership) settings {
 		"paused":   boolean(&l.Paused),
 		"fencing":  boolean(&l.ReadFencing),
 		"serving":  boolean(&l.Serving),
+		"cold":     func(v string) { l.ColdStart = model.ColdStart(v) },
+		"chosenat": func(v string) { l.ChosenAt = position(v) },
 	}
 }
 
@@ -159,6 +161,7 @@ func memberSettings(m *ha.Member, primary model.Incarnation, epoch model.Epoch) 
 		"senders":           func(v string) { r.Senders = senders(v) },
 	}
 	addProtocolSettings(known, r, primary, epoch)
+	addColdSettings(known, m)
 	return known
 }
 
@@ -216,6 +219,22 @@ func addProtocolSettings(known settings, r *ha.Report, primary model.Incarnation
 	}
 }
 
+// addColdSettings adds the settings that a comparison of copies reads.
+func addColdSettings(known settings, m *ha.Member) {
+	r := &m.Report
+	known["cold"] = boolean(&r.Cold)
+	known["awaits"] = boolean(&r.AwaitsComparison)
+	known["stored"] = func(v string) { r.Stored = position(v) }
+	known["acked"] = func(v string) { r.Acknowledged = position(v) }
+	known["asking"] = func(v string) { r.Archive.Answer, m.AskingFor = model.ArchivePending, duration(v) }
+	known["archive"] = func(v string) {
+		r.Archive = model.ArchivedWAL{Answer: model.ArchiveAnswered, End: position(v), HighestTimeline: position(v).Timeline}
+	}
+	known["missing"] = func(v string) {
+		r.Missing = &model.MissingWAL{Instance: m.Instance, From: position(v).LSN, To: r.Stored}
+	}
+}
+
 func localSettings(l *ha.Local) settings {
 	return settings{
 		"promise":      func(v string) { l.Promise = model.Epoch(number(v)) },
@@ -223,6 +242,8 @@ func localSettings(l *ha.Local) settings {
 		"pendingepoch": func(v string) { l.PendingEpoch = model.Epoch(number(v)) },
 		"rewinding":    func(v string) { l.RewindEpoch = model.Epoch(number(v)) },
 		"rewound":      boolean(&l.Rewound),
+		"cold":         boolean(&l.Cold),
+		"acked":        func(v string) { l.Acknowledged = position(v) },
 		"rule": func(v string) {
 			e, version := pair(v)
 			l.Rule = &ha.RuleVersion{Epoch: e, Version: uint64(number(version))}

@@ -200,6 +200,7 @@ func (w *World) open(h int, o *operation) stageResult {
 	case o.stage == 0:
 		return nextStage
 	case o.step.Rule == nil:
+		w.checkOpening(h)
 		if !w.applyConfig(h, o, func(s *runtimeConfig) { s.open = true }) {
 			return repeatAfter(0)
 		}

@@ -204,6 +204,7 @@ func (w *World) observeLeadership(old, next model.Leadership) {
 	if h < 0 {
 		return
 	}
+	w.reverts.unexamined[h] = false
 	if w.oracle.lossAccepted || protects { // excuse the commits lost so far
 		w.oracle.lossAccepted = false
 		w.oracle.forget(func(a ackedCommit) bool { return !w.hosts[h].pg.wal.has(a.id, a.position) })

@@ -98,7 +98,7 @@ func (w *World) revertHosts(hosts []int) bool {
 			x.raftLog = raftLog{reverted: true, end: x.applied}
 			w.exitPostgres(h, false, true)
 			w.tracef(h, "goes back to %s", x.pg.wal.position(x.pg.wal.end()))
-			w.reverts.hosts[h] = true
+			w.reverts.hosts[h], w.reverts.unexamined[h] = true, true
 		}
 	}
 	w.reverts.happened = true
@@ -141,6 +141,7 @@ func (w *World) revertStore(s int) {
 	w.count("store reverted")
 	w.raft.commit(w.raft.versions[log.end])
 	w.reverts.storeReverted, w.reverts.lastLost = true, last
+	w.reverts.midElection = w.raft.latest().leadership.Phase != model.Steady
 	w.oracle.ackerByEpoch = nil
 }
 

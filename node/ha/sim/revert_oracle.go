@@ -12,8 +12,12 @@ import (
 type revertOracle struct {
 	happened      bool
 	hosts         [8]bool // that have been reverted
+	unexamined    [8]bool // that have been reverted since a primary last became steady
 	storeReverted bool
-	lastLost      int // the last version of the store before that
+	// midElection is true if the store went back into an election. Unless a host remembers later versions, nothing tells a
+	// follower of the promotion that succeeded from one of a promotion that has failed.
+	midElection bool
+	lastLost    int // the last version of the store before that
 	// stranded are the acknowledged commits without which a primary has opened, because no copy that answered had them.
 	stranded  []ackedCommit
 	heldSince time.Duration // since when status has printed a command
@@ -34,7 +38,7 @@ func (w *World) checkComparison(v *ha.View, next *model.Leadership) {
 	}
 	archived := w.newestArchived()
 	for _, a := range w.oracle.acked {
-		if own.has(a.id, a.position) {
+		if own.has(a.id, a.position) || w.reverts.midElection && a.epoch > v.Leadership.SteadyEpoch {
 			continue
 		}
 		for h := range v.Members {
@@ -44,6 +48,20 @@ func (w *World) checkComparison(v *ha.View, next *model.Leadership) {
 		}
 		if w.Repository == RepositoryAnswers && w.wasColdStart(v) && archived.has(a.id, a.position) {
 			w.violate("T1: %s opens without commit %d at %d, which the repository has", next.Primary, a.id, a.position)
+		}
+	}
+}
+
+// checkOpening checks T1 for a primary that opens without a decision, although its host has been reverted.
+func (w *World) checkOpening(h int) {
+	if !w.reverts.unexamined[h] {
+		return
+	}
+	for _, a := range w.oracle.acked {
+		for o := range w.Instances {
+			if w.running(o) && w.hosts[o].pg.wal.has(a.id, a.position) && !w.hosts[h].pg.wal.has(a.id, a.position) {
+				w.violate("T1: host %d reopens without commit %d at %d, which host %d has", h, a.id, a.position, o)
+			}
 		}
 	}
 }

@@ -103,6 +103,28 @@ func TestWalksWithLastingPauses(t *testing.T) {
 	}
 }
 
+// T1 to T3 hold when hosts go back in time, and each outcome of a revert occurs.
+func TestWalksWithReverts(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long search; make check runs it")
+	}
+	t.Parallel()
+
+	total := sim.NewTally()
+	for seed := range *seeds {
+		w := sim.Walk(sim.CornerOptions("reverted", seed+1))
+		if reason := w.Violation(); reason != "" {
+			t.Errorf("seed %d: %s", w.Seed, reason)
+		}
+		total.Add(&w.Tally)
+	}
+	for _, outcome := range []string{"store reverted", "an operator ends a revert", "missing commits discarded"} {
+		if total.Counts[outcome] == 0 && *seeds >= 1000 {
+			t.Errorf("no walk reached %q", outcome)
+		}
+	}
+}
+
 // In this walk, the primary's daemon hangs for 15 s and then repeats a report in which both standbys are behind.
 func TestHungDaemonKeepsItsStandbys(t *testing.T) {
 	if reason := sim.Walk(sim.RandomOptions(4015968)).Violation(); reason != "" {

@@ -26,6 +26,9 @@ func MutationOptions(bug mutation.ID, seed uint64) Options {
 	if seed%4 > 0 {
 		s.apply(&o, seed)
 	}
+	if bug == mutation.RepositoryIgnored {
+		o.Repository = RepositoryAnswers
+	}
 	o.normalize()
 	return o
 }
@@ -89,6 +92,8 @@ func (s bias) apply(o *Options, seed uint64) {
 	}
 	o.Strict = o.Strict && s.permanent == NoPermanentFault || s.strict
 }
+
+var reverting = bias{faults: []Fault{HostSnapshot, HostRevert}, instances: 3, only: true}
 
 var steering = map[mutation.ID]bias{
 	mutation.StandbySkipsHistoryCheck: {faults: []Fault{Isolate, Switchover, PostgresKill}, busy: true},
@@ -179,6 +184,12 @@ var steering = map[mutation.ID]bias{
 		faults: []Fault{DiskStall, Failover, Failover, Failover, Failover, Failover}, instances: 3,
 		fenced: true, only: true, rapid: true,
 	},
+
+	mutation.ColdPrimaryStarts:    reverting,
+	mutation.ColdQuorumTrusted:    reverting,
+	mutation.LateMemberIgnored:    reverting,
+	mutation.RepositoryIgnored:    reverting,
+	mutation.MissingCommitsUndone: reverting,
 
 	mutation.NextRuleBlocks:         {faults: []Fault{PowerLoss, LostConnection}, permanent: PermanentPowerLoss},
 	mutation.OldPrimaryStaysDown:    {faults: []Fault{PowerLoss, PostgresKill}, permanent: PermanentPowerLoss},

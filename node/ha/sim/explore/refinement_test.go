@@ -84,6 +84,8 @@ func (p *projection) match(v ha.View, next model.Leadership) (how []stepKind, re
 	switch {
 	case l.Mode != model.Quorum || next.Mode != model.Quorum:
 		return nil, "lease mode is not modeled"
+	case l.ColdStart != "" || next.ColdStart != "" || len(l.History) > 0 && l.History[len(l.History)-1].Comparison != nil:
+		return nil, "cold instances are not modeled"
 	case l.Phase == model.Bootstrapping || l.Phase == model.Unknown || next.Phase == model.Unknown:
 		return nil, "phase is not modeled"
 	}

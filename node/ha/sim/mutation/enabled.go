@@ -37,6 +37,8 @@ var All = []ID{
 	GrantWithoutQuorum, GrantDuringElection, FailsafeApprovalLost, RecruitUnregistered, LeaseFromReceipt,
 	LeaseWithoutMargin, PromiseBeforeStop,
 
+	ColdPrimaryStarts, ColdQuorumTrusted, LateMemberIgnored, RepositoryIgnored, MissingCommitsUndone,
+
 	NextRuleBlocks, OldPrimaryStaysDown, FailedPromotionRepeats, ClosedPrimaryKept, PromiseWaitsForReplay,
 	HungPrimaryKept, AbortDuringRewind, ProbeWritesNoWAL, ObserverPauseCounted, SilenceAloneDecides,
 }

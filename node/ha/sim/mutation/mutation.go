@@ -84,6 +84,15 @@ const (
 	PromiseBeforeStop    ID = "a primary promises before it has stopped"
 )
 
+// Mutations of the comparison after hosts may have been reverted.
+const (
+	ColdPrimaryStarts    ID = "a cold primary starts without a comparison"
+	ColdQuorumTrusted    ID = "a quorum of cold recruits is elected without a comparison"
+	LateMemberIgnored    ID = "a promotion ignores a member that has missed its comparison"
+	RepositoryIgnored    ID = "a cold start ignores later WAL in the repository"
+	MissingCommitsUndone ID = "an instance that returns with missing commits is rewound"
+)
+
 // Mutations that prevent recovery or cause needless failovers.
 const (
 	NextRuleBlocks         ID = "a pending sync rule that cannot be confirmed is never replaced"
