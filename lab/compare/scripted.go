@@ -57,6 +57,9 @@ func newScriptedSystem(ctx context.Context, lab *hosts.Lab, script, service, spe
 		if _, err := p.call(ctx, h, "setup"); err != nil {
 			return nil, err
 		}
+		if err := lab.Sync(h); err != nil {
+			return nil, err
+		}
 	}
 	if err := p.waitHealthy(ctx); err != nil {
 		return nil, err

@@ -1,8 +1,10 @@
 package hosts
 
 import (
+	"fmt"
 	"net"
 	"net/netip"
+	"os"
 )
 
 // Each site uses the network 10.77.SITE.0/24. The router is .1 and hosts start at .11. MAC addresses are
@@ -35,4 +37,41 @@ func (h Host) site() int { return siteOf(h.Address) }
 func macAddress(a netip.Addr) net.HardwareAddr {
 	b := a.As4()
 	return net.HardwareAddr{0x02, 0x77, b[0], b[1], b[2], b[3]}
+}
+
+// SetAddress gives h another address from its next Start, and returns h with that. Nothing on its disks changes. It
+// fails unless the address is in the network of a data center, which need not be that of h, and no running machine has
+// it.
+func (l *Lab) SetAddress(h Host, address netip.Addr) (Host, error) {
+	if err := l.checkAddress(address); err != nil {
+		return Host{}, err
+	}
+	h.Address = address
+	return h, h.saveAddress()
+}
+
+func (l *Lab) checkAddress(address netip.Addr) error {
+	if !address.Is4() || siteOf(address) < 0 || siteOf(address) >= len(l.Sites) {
+		return fmt.Errorf("%s is not in the network of a data center, 10.77.1.0/24 to 10.77.%d.0/24", address, len(l.Sites))
+	}
+
+	for _, h := range l.Machines() {
+		if h.Address == address && l.Running(h) {
+			return fmt.Errorf("%s has the address %s", h.Name, address)
+		}
+	}
+	return nil
+}
+
+func (h Host) saveAddress() error {
+	return os.WriteFile(h.file("address"), []byte(h.Address.String()), 0o644)
+}
+
+// withSavedAddress returns h with the address that it was last given, if any.
+func (h Host) withSavedAddress() Host {
+	text, _ := os.ReadFile(h.file("address")) // most hosts have none
+	if saved, err := netip.ParseAddr(string(text)); err == nil {
+		h.Address = saved
+	}
+	return h
 }

@@ -8,19 +8,14 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
-	"strings"
 
 	"golang.org/x/sys/unix"
 )
 
-const diskSize = 8 << 30 // bytes; the image is sparse
-
-// Constants from linux/fs.h that x/sys does not define.
+// Sizes in bytes. The images are sparse.
 const (
-	fiFreeze   = 0xc0045877
-	fiThaw     = 0xc0045878
-	fsShutdown = 0x8004587d
-	noLogFlush = 2
+	diskSize = 8 << 30
+	rootSize = 32 << 30
 )
 
 // FileSystem is the type of the data disks. Empty means Ext4.
@@ -44,74 +39,20 @@ func (h Host) diskFailed() bool {
 	return err == nil
 }
 
-// makeDisk creates the image of the host's data disk.
+// makeDisk creates the image of the host's data disk. XFS gets about 42,000 inodes instead of four million, so that
+// ExhaustInodes takes seconds.
 func (l *Lab) makeDisk(ctx context.Context, h Host) error {
-	image := h.file("disk.img")
-	file, err := os.Create(image)
-	if err != nil {
-		return err
-	}
-	if err := errors.Join(file.Truncate(diskSize), file.Close()); err != nil {
-		return err
-	}
-
-	switch l.FileSystem {
-	case XFS: // with about 42,000 inodes instead of four million, so that ExhaustInodes takes seconds
-		_, err = run(ctx, "mkfs.xfs", "-q", "-K", "-i", "maxpct=1,size=2048", image)
-	case Ext4, "":
-		_, err = run(ctx, "mkfs.ext4", "-q", "-m", "0", "-E", "lazy_itable_init=1,lazy_journal_init=1,nodiscard", image)
-	default:
-		err = fmt.Errorf("unknown file system %q: use %s or %s", l.FileSystem, Ext4, XFS)
-	}
-	return err
+	return l.dataImage(h).format(ctx, diskSize, "-i", "maxpct=1,size=2048")
 }
 
-// mountDataDisk mounts the image without barriers, like a disk with a battery-backed cache. An append with fsync then
-// takes 0.2 to 0.3 ms, as on the machine itself. With barriers it takes 1.1 ms, and each host waits for the syncs of
-// all others.
-func (l *Lab) mountDataDisk(ctx context.Context, h Host) error {
-	options := "loop,noatime"
-	if l.FileSystem != XFS {
-		// noinit_itable: the image already reads as zeros, and clearing inode tables would delay commits.
-		options += ",noinit_itable,nobarrier,errors=remount-ro"
-	}
-	if _, err := run(ctx, "mount", "-o", options, h.file("disk.img"), h.disk()); err != nil {
-		return err
-	}
-	return errors.Join(l.setWriteCache(ctx, h, "write through"), os.RemoveAll(h.failureMarker()))
-}
-
-// setWriteCache tells the kernel whether the loop device under XFS, which has no option nobarrier, needs flushes. The
-// setting would outlast the mount, so it must return to "write back" before that ends.
-func (l *Lab) setWriteCache(ctx context.Context, h Host, mode string) error {
-	if l.FileSystem != XFS || !mounted(h.disk()) {
-		return nil
-	}
-	device, err := h.loopDevice(ctx)
-	if err != nil {
-		return err
-	}
-	return os.WriteFile("/sys/block/"+device+"/queue/write_cache", []byte(mode), 0o644)
-}
-
-// loopDevice returns the name of the data disk's device, such as loop3, or "" if the image is not in use.
-func (h Host) loopDevice(ctx context.Context) (string, error) {
-	out, err := run(ctx, "losetup", "--noheadings", "--output=NAME", "--associated", h.file("disk.img"))
-	return strings.TrimPrefix(strings.TrimSpace(out), "/dev/"), err
-}
-
-// requireDisk keeps a fault from hitting the machine's own file system.
-func (h Host) requireDisk() error {
-	if !mounted(h.disk()) {
-		return fmt.Errorf("%s is not mounted; refusing to act on the parent file system: %w", h.disk(), unix.EINVAL)
-	}
-	return nil
-}
+// Sync makes durable what has been written to the disks of h. A test calls it after preparing a host whose power it will
+// cut. It fails if a disk is dead or not mounted.
+func (l *Lab) Sync(h Host) error { return errors.Join(h.rootImage().sync(), l.dataImage(h).sync()) }
 
 // FillDisk allocates the free space of the host's data disk except for left bytes. A further call can take more. If an
 // allocation fails other than for lack of space, what it has taken stays allocated until FreeDisk.
 func (l *Lab) FillDisk(h Host, left int64) error {
-	if err := h.requireDisk(); err != nil {
+	if err := l.dataImage(h).requireMounted(); err != nil {
 		return err
 	}
 	file, err := os.OpenFile(h.filler(), os.O_CREATE|os.O_RDWR, 0o600)
@@ -153,7 +94,7 @@ func allocate(file *os.File, offset, length, left int64) error {
 // ExhaustInodes creates empty files on the host's data disk until it has no inode left. They stay until FreeDisk, also
 // after a failure.
 func (l *Lab) ExhaustInodes(h Host) error {
-	if err := h.requireDisk(); err != nil {
+	if err := l.dataImage(h).requireMounted(); err != nil {
 		return err
 	}
 	if err := os.MkdirAll(h.inodeFiller(), 0o700); err != nil {
@@ -179,7 +120,7 @@ func (l *Lab) FreeDisk(h Host) error {
 // KillDisk shuts down the file system of the host's data disk, so that its I/O fails with EIO until the host has been
 // powered off. It fails with EINVAL if the disk is not mounted.
 func (l *Lab) KillDisk(h Host) error {
-	if err := h.ioctl(fsShutdown, noLogFlush); err != nil {
+	if err := l.dataImage(h).shutDown(); err != nil {
 		return err
 	}
 	return os.WriteFile(h.failureMarker(), nil, 0o644)
@@ -191,7 +132,7 @@ func (l *Lab) MakeDiskReadOnly(ctx context.Context, h Host) error {
 	if l.FileSystem == XFS {
 		return errors.New("only ext4 becomes read-only while it is in use")
 	}
-	device, err := h.loopDevice(ctx)
+	device, err := l.dataImage(h).loopDevice(ctx)
 	if err != nil {
 		return err
 	}
@@ -204,28 +145,20 @@ func (l *Lab) MakeDiskReadOnly(ctx context.Context, h Host) error {
 
 // StallDisk blocks all writes to the host's data disk until ResumeDisk is called. It fails with EINVAL if the disk is
 // not mounted, and with EBUSY if it is already stalled.
-func (l *Lab) StallDisk(h Host) error { return h.ioctl(fiFreeze, 0) }
+func (l *Lab) StallDisk(h Host) error { return l.dataImage(h).ioctl(fiFreeze, 0) }
 
 // ResumeDisk undoes StallDisk. It fails if the disk is not stalled.
-func (l *Lab) ResumeDisk(h Host) error { return h.ioctl(fiThaw, 0) }
+func (l *Lab) ResumeDisk(h Host) error { return l.dataImage(h).ioctl(fiThaw, 0) }
 
 // unstall is like ResumeDisk but succeeds if the disk is not stalled.
 func (l *Lab) unstall(h Host) error {
 	if h.diskFailed() {
 		return nil
 	}
-	if err := h.ioctl(fiThaw, 0); err != nil && !errors.Is(err, unix.EINVAL) {
+	if err := l.dataImage(h).ioctl(fiThaw, 0); err != nil && !errors.Is(err, unix.EINVAL) {
 		return err
 	}
 	return nil
-}
-
-// dropCache discards the unsynced writes of a halted host and remounts its data disk.
-func (l *Lab) dropCache(ctx context.Context, h Host) error {
-	if err := l.detachDisk(ctx, h); err != nil {
-		return err
-	}
-	return l.mountDisk(ctx, h)
 }
 
 // RemountDisk unmounts the data disk of a running host and mounts it again, without its unsynced writes. Like umount,
@@ -249,11 +182,11 @@ func (l *Lab) whileUnmounted(ctx context.Context, h Host, repair func() error) e
 	if err := repair(); err != nil {
 		return err
 	}
-	if err := l.mountDisk(ctx, h); err != nil {
+	if err := l.mountDisks(ctx, h); err != nil {
 		return err
 	}
 
-	device, err := h.loopDevice(ctx)
+	device, err := l.dataImage(h).loopDevice(ctx)
 	if err != nil {
 		return err
 	}
@@ -266,38 +199,28 @@ func (l *Lab) whileUnmounted(ctx context.Context, h Host, repair func() error) e
 
 // detachDisk discards the unsynced writes to the data disk, and waits until its image is no longer in use.
 func (l *Lab) detachDisk(ctx context.Context, h Host) error {
-	if !h.diskFailed() {
+	if mounted(h.disk()) && !h.diskFailed() {
 		if err := l.KillDisk(h); err != nil {
 			return err
 		}
 	}
-	if err := l.setWriteCache(ctx, h, "write back"); err != nil {
-		return err
-	}
-
-	// Removing the mount point unmounts it in every namespace.
-	err := errors.Join(unix.Unmount(h.disk(), unix.MNT_DETACH), os.Remove(h.disk()), os.Mkdir(h.disk(), 0o755))
-	if err != nil {
-		return err
-	}
-	return await(ctx, killTimeout, "the disk of "+h.Name+" is still in use", func() bool {
-		device, err := h.loopDevice(ctx)
-		return err == nil && device == ""
-	})
+	return l.dataImage(h).detach(ctx)
 }
 
-func (h Host) ioctl(request uint, flags int) error {
-	if err := h.requireDisk(); err != nil {
-		return err
+// detachDisks is like detachDisk for both disks of a halted host.
+func (l *Lab) detachDisks(ctx context.Context, h Host) error {
+	root := h.rootImage()
+	if mounted(root.dir) { // before the overlay goes, which would sync it
+		if err := root.shutDown(); err != nil {
+			return err
+		}
 	}
-	dir, err := os.Open(h.disk())
-	if err != nil {
-		return err
-	}
-	defer dir.Close()
 
-	if err := unix.IoctlSetPointerInt(int(dir.Fd()), request, flags); err != nil {
-		return fmt.Errorf("%s: %w", h.disk(), err)
+	if err := l.detachDisk(ctx, h); err != nil {
+		return err
 	}
-	return nil
+	if err := unmountEverywhere(h.Root()); err != nil {
+		return err
+	}
+	return root.detach(ctx)
 }

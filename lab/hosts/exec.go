@@ -37,7 +37,7 @@ func (l *Lab) Exec(ctx context.Context, h Host, args ...string) (string, error) 
 }
 
 // Key returns the path of the private SSH key that all hosts accept.
-func (l *Lab) Key() string { return l.file("ssh-key") }
+func (l *Lab) Key() string { return l.originFile("ssh-key") }
 
 // SSH returns an ssh command that logs in to h as root from the client network.
 func (l *Lab) SSH(ctx context.Context, h Host, args ...string) *exec.Cmd {

@@ -5,6 +5,7 @@ package hosts
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -54,6 +55,7 @@ type Lab struct {
 	Bare   bool   `json:"bare,omitempty"`
 
 	FileSystem FileSystem `json:"fileSystem,omitempty"`
+	Origin     string     `json:"origin,omitempty"` // of a clone: the directory of the lab that it was made from
 }
 
 // Host is a container in a Lab.
@@ -99,7 +101,7 @@ func newLab(name string) (*Lab, error) {
 }
 
 // create creates the lab's directory and marker file. It refuses to use a directory that is not empty.
-func create(config Config) (*Lab, error) {
+func create(config Config, origin string) (*Lab, error) {
 	l, err := newLab(config.Name)
 	if err != nil {
 		return nil, err
@@ -117,6 +119,7 @@ func create(config Config) (*Lab, error) {
 	l.Sites = config.Sites
 	l.Bare = config.Bare
 	l.FileSystem = config.FileSystem
+	l.Origin = origin
 
 	if entries, err := os.ReadDir(l.Dir); err == nil && len(entries) > 0 {
 		return nil, fmt.Errorf("%s is not empty and does not contain a lab", l.Dir)
@@ -132,6 +135,11 @@ func create(config Config) (*Lab, error) {
 }
 
 func (l *Lab) file(name string) string { return filepath.Join(l.Dir, name) }
+
+// OriginDir returns the directory with the shared storage and the credentials: Dir, unless the lab is a clone.
+func (l *Lab) OriginDir() string { return cmp.Or(l.Origin, l.Dir) }
+
+func (l *Lab) originFile(name string) string { return filepath.Join(l.OriginDir(), name) }
 
 // sites returns the names of the data centers, followed by the client site.
 func (l *Lab) sites() []string {
@@ -149,13 +157,7 @@ func (l *Lab) Hosts() []Host {
 	for site, count := range l.Sites {
 		for n := range count {
 			name := fmt.Sprintf("h%d", len(all)+1)
-			all = append(all, Host{
-				Name:       name,
-				DataCenter: l.sites()[site],
-				Address:    address(site, n),
-				dir:        l.file(name),
-				namespace:  l.Name + "-" + name,
-			})
+			all = append(all, l.newHost(name, l.sites()[site], address(site, n)))
 		}
 	}
 
@@ -171,13 +173,21 @@ func (l *Lab) Hosts() []Host {
 			}
 		}
 	}
+
+	for i, h := range all {
+		all[i] = h.withSavedAddress()
+	}
 	return all
 }
 
-// Host returns the host with the given name. For an unknown name, the error lists the hosts.
+func (l *Lab) newHost(name, dataCenter string, address netip.Addr) Host {
+	return Host{Name: name, DataCenter: dataCenter, Address: address, dir: l.file(name), namespace: l.Name + "-" + name}
+}
+
+// Host returns the host or duplicate with the given name. For an unknown name, the error lists the hosts.
 func (l *Lab) Host(name string) (Host, error) {
 	var names []string
-	for _, h := range l.Hosts() {
+	for _, h := range l.Machines() {
 		if h.Name == name {
 			return h, nil
 		}
@@ -191,15 +201,7 @@ func (l *Lab) HostsIn(dataCenter string) []Host {
 	return slices.DeleteFunc(l.Hosts(), func(h Host) bool { return h.DataCenter != dataCenter })
 }
 
-func (l *Lab) client() Host {
-	return Host{
-		Name:       clientName,
-		DataCenter: outside,
-		Address:    address(len(l.Sites), 0),
-		dir:        l.file(clientName),
-		namespace:  l.Name + "-" + clientName,
-	}
-}
+func (l *Lab) client() Host { return l.newHost(clientName, outside, address(len(l.Sites), 0)) }
 
 // MissingPrerequisites returns the privileges, binaries and kernel features that this machine lacks to run a
 // lab.

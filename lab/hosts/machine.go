@@ -32,11 +32,14 @@ func (h Host) Console() string { return h.file("console.log") }
 // Root returns the local path of the host's root file system.
 func (h Host) Root() string { return h.file("root") }
 
+// journal is the host's /var/log/journal. It is on none of its disks, so that no power loss or revert takes evidence.
+func (h Host) journal() string { return h.file("journal") }
+
 // DataDir returns the directory that the host sees as /var/lib/pgctl.
 func (h Host) DataDir() string { return h.disk() }
 
 // SharedDir returns the local path of the world-writable directory that hosts mount at SharedMount.
-func (l *Lab) SharedDir() string { return l.file("shared") }
+func (l *Lab) SharedDir() string { return l.originFile("shared") }
 
 // Start powers on h and waits until it has booted. It does nothing if h is already running. It fails if the cgroups,
 // disks or network of h cannot be set up, or if h has not booted after a minute. Nothing is undone then.
@@ -48,10 +51,10 @@ func (l *Lab) Start(ctx context.Context, h Host) error {
 	if err := errors.Join(l.createCgroups(h), l.writeCgroupFile(h, "cgroup.freeze", "0")); err != nil {
 		return err
 	}
-	if err := l.mountDisk(ctx, h); err != nil {
+	if err := l.mountDisks(ctx, h); err != nil {
 		return err
 	}
-	if err := l.connect(ctx, h); err != nil {
+	if err := l.connect(ctx, h.withSavedAddress()); err != nil {
 		return err
 	}
 	if err := h.tuneNetwork(ctx); err != nil {
@@ -87,8 +90,8 @@ func (l *Lab) spawn(h Host) error {
 		"systemd-nspawn", "--quiet", "--register=no", "--keep-unit", "--console=read-only", "--link-journal=no",
 		"--resolv-conf=off", "--timezone=off", "--machine="+h.namespace, "--hostname="+h.Name,
 		"--directory="+h.Root(), "--bind="+h.disk()+":"+dataMount, "--bind="+l.SharedDir()+":"+SharedMount,
-		"--network-namespace-path="+netnsDir+h.namespace, "--capability=CAP_NET_ADMIN,CAP_BPF",
-		"--system-call-filter=bpf", "--boot")
+		"--bind="+h.journal()+":/var/log/journal", "--network-namespace-path="+netnsDir+h.namespace,
+		"--capability=CAP_NET_ADMIN,CAP_BPF", "--system-call-filter=bpf", "--boot")
 
 	console, err := os.OpenFile(h.Console(), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
 	if err != nil {
@@ -110,13 +113,16 @@ func (l *Lab) spawn(h Host) error {
 }
 
 // Kill simulates a power loss. It disconnects h so that peers see no FIN or RST, kills all its processes, and
-// discards unsynced writes to its data disk. It fails if a process survives, or the disk stays in use, for 20 seconds.
+// discards unsynced writes to both its disks. It fails if a process survives, or a disk stays in use, for 20 seconds.
 func (l *Lab) Kill(ctx context.Context, h Host) error {
 	ran := l.Running(h)
 	if err := l.halt(ctx, h); err != nil || (!ran && !h.diskFailed()) {
 		return err
 	}
-	return l.dropCache(ctx, h)
+	if err := l.detachDisks(ctx, h); err != nil {
+		return err
+	}
+	return l.mountDisks(ctx, h)
 }
 
 // halt disconnects h and kills its processes without discarding writes.
@@ -141,41 +147,70 @@ func (l *Lab) halt(ctx context.Context, h Host) error {
 	return err
 }
 
-// mountDisk mounts the host's root overlay and data disk.
-func (l *Lab) mountDisk(ctx context.Context, h Host) error {
-	if !mounted(h.Root()) {
-		root, err := os.Readlink(h.file("base"))
-		if err != nil {
+// createDir creates the directory of a new host, whose root file system is an overlay on base.
+func (h Host) createDir(base string) error {
+	if err := os.Mkdir(h.dir, 0o755); err != nil {
+		return err
+	}
+	for _, dir := range []string{h.Root(), h.rootImage().dir, h.disk(), h.journal()} {
+		if err := os.Mkdir(dir, 0o755); err != nil {
 			return err
 		}
-		layers := fmt.Sprintf("lowerdir=%s,upperdir=%s,workdir=%s", root, h.file("layer"), h.file("work"))
-		if err := unix.Mount("overlay", h.Root(), "overlay", 0, layers); err != nil {
-			return fmt.Errorf("mount %s: %w", h.Root(), err)
+	}
+	return os.Symlink(base, h.file("base"))
+}
+
+// mountDisks mounts the host's root file system and data disk, unless they are mounted.
+func (l *Lab) mountDisks(ctx context.Context, h Host) error {
+	if !mounted(h.Root()) {
+		if err := h.mountRoot(ctx); err != nil {
+			return err
 		}
 	}
 
 	if mounted(h.disk()) {
 		return nil
 	}
-	return l.mountDataDisk(ctx, h)
-}
-
-// mounted reports whether dir is on a different device than its parent.
-func mounted(dir string) bool {
-	var here, parent unix.Stat_t
-	if err := unix.Stat(dir, &here); err != nil {
-		return errors.Is(err, unix.EIO) // XFS after a shutdown
+	if err := l.dataImage(h).mount(ctx); err != nil {
+		return err
 	}
-	return unix.Stat(filepath.Dir(dir), &parent) == nil && here.Dev != parent.Dev
+	return os.RemoveAll(h.failureMarker())
 }
 
-// unmount undoes mountDisk.
-func (l *Lab) unmount(ctx context.Context, h Host) error {
-	if err := l.setWriteCache(ctx, h, "write back"); err != nil {
+func (h Host) mountRoot(ctx context.Context) error {
+	base, err := os.Readlink(h.file("base"))
+	if err != nil {
+		return err
+	}
+	changes := h.rootImage()
+	if !mounted(changes.dir) {
+		if err := changes.mount(ctx); err != nil {
+			return err
+		}
+	}
+
+	upper := filepath.Join(changes.dir, "layer")
+	work := filepath.Join(changes.dir, "work")
+	if err := errors.Join(os.MkdirAll(upper, 0o755), os.MkdirAll(work, 0o755)); err != nil {
 		return err
 	}
 
-	for _, dir := range []string{h.disk(), h.Root()} {
+	layers := fmt.Sprintf("lowerdir=%s,upperdir=%s,workdir=%s", base, upper, work)
+	if err := unix.Mount("overlay", h.Root(), "overlay", 0, layers); err != nil {
+		return fmt.Errorf("mount %s: %w", h.Root(), err)
+	}
+	return nil
+}
+
+// unmount undoes mountDisks, and keeps all writes.
+func (l *Lab) unmount(ctx context.Context, h Host) error {
+	for _, i := range l.images(h) {
+		if err := i.setWriteCache(ctx, "write back"); err != nil {
+			return err
+		}
+	}
+
+	for _, dir := range h.mountPoints() {
 		for mounted(dir) {
 			if err := unix.Unmount(dir, 0); err != nil {
 				return fmt.Errorf("unmount %s: %w", dir, err)
@@ -184,6 +219,9 @@ func (l *Lab) unmount(ctx context.Context, h Host) error {
 	}
 	return nil
 }
+
+// mountPoints returns the directories that mountDisks mounts, in the order in which they can be unmounted.
+func (h Host) mountPoints() []string { return []string{h.disk(), h.Root(), h.rootImage().dir} }
 
 // SetClockOffset sets how far the host's monotonic and boot-time clocks run ahead of the machine's, in whole
 // seconds. It takes effect at the next start. All hosts share the wall clock. It fails only if the offset cannot be

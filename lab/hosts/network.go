@@ -116,7 +116,7 @@ func (l *Lab) connect(ctx context.Context, h Host) error {
 	if err := ipBatch(ctx, l.Name,
 		fmt.Sprintf("link add %s type veth peer name host0 address %s netns %s",
 			h.Name, macAddress(h.Address), h.namespace),
-		fmt.Sprintf("link set %s master %s up", h.Name, bridge(h.DataCenter)),
+		fmt.Sprintf("link set %s master %s up", h.Name, bridge(l.sites()[h.site()])),
 	); err != nil {
 		return err
 	}

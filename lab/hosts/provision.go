@@ -43,10 +43,10 @@ type Operator struct {
 // Operator returns the settings for reaching the API from the client network.
 func (l *Lab) Operator() Operator {
 	o := Operator{
-		CA:     l.file("ca.pem"),
-		Cert:   l.file("operator.pem"),
-		Key:    l.file("operator-key.pem"),
-		Config: l.file("client.toml"),
+		CA:     l.originFile("ca.pem"),
+		Cert:   l.originFile("operator.pem"),
+		Key:    l.originFile("operator-key.pem"),
+		Config: l.originFile("client.toml"),
 	}
 	for _, h := range l.Hosts() {
 		if h.Server {

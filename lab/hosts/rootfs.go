@@ -136,10 +136,10 @@ func (l *Lab) InstallLocale(ctx context.Context, h Host) error {
 	rootBuilds.Lock()
 	defer rootBuilds.Unlock()
 	if _, err := os.Stat(cached); err == nil {
-		return copyFile(cached, archive)
+		return errors.Join(copyFile(cached, archive), l.Sync(h))
 	}
 
-	if err := l.shell(ctx, h, "localedef -i en_US -f UTF-8 en_US.UTF-8"); err != nil {
+	if err := l.shell(ctx, h, "localedef -i en_US -f UTF-8 en_US.UTF-8; sync -f /"); err != nil {
 		return err
 	}
 	if err := copyFile(archive, cached+"."+l.Name); err != nil {

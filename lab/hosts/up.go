@@ -36,7 +36,7 @@ func Up(ctx context.Context, config Config, binaries Binaries, logf func(string,
 	l, err := Open(config.Name)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		l, err = create(config)
+		l, err = create(config, "")
 		if err != nil {
 			return nil, err
 		}
@@ -53,7 +53,7 @@ func Up(ctx context.Context, config Config, binaries Binaries, logf func(string,
 		return nil, err
 	}
 	for _, h := range l.Hosts() {
-		if err := l.mountDisk(ctx, h); err != nil {
+		if err := l.mountDisks(ctx, h); err != nil {
 			return nil, err
 		}
 		if l.Bare {
@@ -65,14 +65,18 @@ func Up(ctx context.Context, config Config, binaries Binaries, logf func(string,
 	}
 
 	if l.callRouter(ctx, request{Action: "ask"}) != nil { // no router: first start, or after `lab down`
-		if err := l.createNetwork(ctx); err != nil {
-			return nil, err
-		}
-		if err := l.startRouter(ctx, binaries.Router); err != nil {
+		if err := l.startNetwork(ctx, binaries.Router); err != nil {
 			return nil, err
 		}
 	}
 	return l, l.startAll(ctx, logf)
+}
+
+func (l *Lab) startNetwork(ctx context.Context, router []string) error {
+	if err := l.createNetwork(ctx); err != nil {
+		return err
+	}
+	return l.startRouter(ctx, router)
 }
 
 func (l *Lab) startAll(ctx context.Context, logf func(string, ...any)) error {
@@ -83,6 +87,7 @@ func (l *Lab) startAll(ctx context.Context, logf func(string, ...any)) error {
 		starts.Go(func() {
 			failures[i] = l.Start(ctx, h)
 			if failures[i] == nil {
+				failures[i] = h.rootImage().sync() // what the lab has installed, and the results of the first boot
 				logf("%s: %s, data center %s", h.Name, h.Address, h.DataCenter)
 			}
 		})
@@ -109,15 +114,13 @@ func (l *Lab) populate(ctx context.Context, config Config, logf func(string, ...
 			return err
 		}
 
-		for _, dir := range []string{"root", "layer", "work", "disk"} {
-			if err := os.MkdirAll(h.file(dir), 0o755); err != nil {
-				return err
-			}
-		}
-		if err := errors.Join(os.Symlink(root, h.file("base")), l.makeDisk(ctx, h)); err != nil {
+		if err := h.createDir(root); err != nil {
 			return err
 		}
-		if err := errors.Join(l.mountDisk(ctx, h), l.configureLogin(h)); err != nil {
+		if err := errors.Join(h.rootImage().format(ctx, rootSize), l.makeDisk(ctx, h)); err != nil {
+			return err
+		}
+		if err := errors.Join(l.mountDisks(ctx, h), l.configureLogin(h)); err != nil {
 			return err
 		}
 	}
@@ -186,7 +189,7 @@ func (l *Lab) stopRouter(ctx context.Context) error {
 // purges nothing. It may be repeated.
 func (l *Lab) Down(ctx context.Context, purge bool) error {
 	var failures []error
-	for _, h := range l.Hosts() {
+	for _, h := range l.Machines() {
 		failures = append(failures, l.halt(ctx, h), l.unmount(ctx, h), l.removeCgroups(h))
 	}
 	failures = append(failures, l.stopRouter(ctx), l.unplug(ctx, l.client()), removeNetwork(ctx, l.Name))
@@ -194,8 +197,8 @@ func (l *Lab) Down(ctx context.Context, purge bool) error {
 		return err
 	}
 
-	for _, h := range l.Hosts() {
-		if mounted(h.Root()) || mounted(h.disk()) {
+	for _, h := range l.Machines() {
+		if slices.ContainsFunc(h.mountPoints(), mounted) {
 			return fmt.Errorf("cannot remove %s: a file system is still mounted", h.dir)
 		}
 	}

@@ -133,6 +133,7 @@ func (p *patroniLab) copySoftware(h hosts.Host, layout patroniLayout) {
 	settings := fmt.Appendf(nil, "LAYOUT=%s\nADDRESS=%s\nETCD=%s\n", layout, h.Address, p.spare.Address)
 	p.must(os.WriteFile(filepath.Join(h.Root(), "etc/dba.env"), settings, 0o644))
 	p.must(os.WriteFile(filepath.Join(h.Root(), dbaPath), dbaScript, 0o755))
+	p.must(p.lab.Sync(h))
 }
 
 func (p *patroniLab) startProxy() {

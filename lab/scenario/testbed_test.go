@@ -64,6 +64,9 @@ func createAdmin(t *testing.T, lab *hosts.Lab) {
 		if err != nil {
 			t.Fatalf("%s: %v: %s", h.Name, err, out)
 		}
+		if err := lab.Sync(h); err != nil {
+			t.Fatal(err)
+		}
 	}
 }
 

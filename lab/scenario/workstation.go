@@ -22,7 +22,7 @@ import (
 type workstation struct{ lab *hosts.Lab }
 
 // Home returns the home directory of the admin for whom Install sets up a lab.
-func Home(lab *hosts.Lab) string { return filepath.Join(lab.Dir, "home") }
+func Home(lab *hosts.Lab) string { return filepath.Join(lab.OriginDir(), "home") }
 
 func (w workstation) file(name string) string { return filepath.Join(Home(w.lab), name) }
 

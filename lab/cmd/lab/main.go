@@ -39,6 +39,12 @@ const usage = `Usage: lab [-name NAME] COMMAND
   fill-disk|stall-disk|kill-disk HOST    fill /var/lib/pgctl, block writes to it, or make its I/O fail
   clock HOST DURATION                    advance a host's monotonic clocks from its next start
   heal                                   clear network and disk faults and thaw all hosts
+
+  snapshot NAME HOST...                  copy the disks of the hosts at one instant
+  revert NAME HOST...                    power the hosts off and put those disks back; start them yourself
+  clone NAME LAB                         copy the snapshot's hosts to a new lab that shares only /mnt/shared
+  duplicate NAME HOST ADDRESS            copy a host from the snapshot into this network, as HOSTcopy
+  address HOST ADDRESS                   give a host another address from its next start
 `
 
 // cli holds the state of one invocation.
@@ -112,6 +118,11 @@ func run(ctx context.Context, args []string) error {
 		"lose":       c.lose,
 		"clock":      c.clock,
 		"heal":       c.lab.Heal,
+		"snapshot":   c.snapshot,
+		"revert":     c.revert,
+		"clone":      c.clone,
+		"duplicate":  c.duplicate,
+		"address":    c.address,
 	}
 	do, known := commands[command]
 	if !known {
@@ -163,12 +174,12 @@ func (c *cli) up(ctx context.Context) error {
 		config.Sites = append(config.Sites, n)
 	}
 
-	self, err := os.Executable()
+	router, err := routerCommand(c.name)
 	if err != nil {
 		return err
 	}
 	start := time.Now()
-	binaries := hosts.Binaries{Pgctl: *binary, Router: []string{self, "-name", c.name, "route"}}
+	binaries := hosts.Binaries{Pgctl: *binary, Router: router}
 	lab, err := hosts.Up(ctx, config, binaries, c.logf)
 	if err != nil {
 		return err
@@ -193,7 +204,7 @@ func (c *cli) down(ctx context.Context) error {
 }
 
 func (c *cli) status(context.Context) error {
-	for _, h := range c.lab.Hosts() {
+	for _, h := range c.lab.Machines() {
 		power := "off"
 		if c.lab.Running(h) {
 			power = "on"
@@ -202,7 +213,7 @@ func (c *cli) status(context.Context) error {
 		if h.Server {
 			server = "server"
 		}
-		fmt.Printf("%-4s %-3s %-12s %-4s %s\n", h.Name, h.DataCenter, h.Address, power, server)
+		fmt.Printf("%-6s %-3s %-12s %-4s %s\n", h.Name, h.DataCenter, h.Address, power, server)
 	}
 	return nil
 }
