@@ -66,9 +66,9 @@ func compress(binary []byte) ([]byte, error) {
 	return compressed.Bytes(), err
 }
 
-// Upload copies the binary to the host's cache unless it is already there. The checksum is verified before
-// the file gets its final name, so an interrupted upload is never executed. A failed transfer is CodeUnavailable, and
-// may be repeated. A cache from which no program can run is CodeRefused.
+// Upload copies the binary to the host's cache unless it is already there. The file is verified and synced before it
+// gets its final name, so an interrupted upload is never executed. A failed transfer is CodeUnavailable, and may be
+// repeated. A cache from which no program can run is CodeRefused.
 func (r *Remote) Upload(ctx context.Context, b *Binary) error {
 	path := fmt.Sprintf(cachePathFormat, b.Sum)
 	if _, err := r.Run(ctx, "test -x "+path, nil); err == nil {
@@ -84,7 +84,8 @@ func (r *Remote) Upload(ctx context.Context, b *Binary) error {
 		return err
 	}
 	_, err = r.Run(ctx, fmt.Sprintf(`umask 077 && mkdir -p .cache/pgctl && gzip -dc > %[1]s.new && `+
-		`echo "%[2]s  %[1]s.new" | sha256sum -c --quiet && chmod 755 %[1]s.new && mv %[1]s.new %[1]s`, path, b.Sum),
+		`echo "%[2]s  %[1]s.new" | sha256sum -c --quiet && chmod 755 %[1]s.new && `+
+		`sync %[1]s.new && mv %[1]s.new %[1]s`, path, b.Sum),
 		bytes.NewReader(compressed))
 	if err != nil {
 		return model.Errorf(model.CodeUnavailable, "failed to upload the pgctl binary: %w", err).

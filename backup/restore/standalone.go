@@ -180,7 +180,7 @@ func (p replayer) leaveToRecover(ctx context.Context) error {
 		configureRecovery(p.dataDir, settings),
 		os.RemoveAll(filepath.Join(p.dataDir, SpoolDir)),
 		os.Chmod(p.dataDir, 0o700),
-		durable.SyncDirs(p.dataDir),
+		durable.SyncFileSystems(p.dataDir),
 	)
 }
 

@@ -15,6 +15,7 @@ import (
 
 	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/api/output"
+	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/kube"
 	manifests "github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
@@ -168,5 +169,8 @@ func writeExport(s *session, files []manifest) error {
 		}
 	}
 
+	if err := durable.SyncFileSystems(s.String("dir")); err != nil {
+		return err
+	}
 	return s.print(paths, func(w io.Writer) { fmt.Fprintln(w, strings.Join(paths, "\n")) })
 }

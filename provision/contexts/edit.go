@@ -171,5 +171,5 @@ func (e Edit) Apply() error {
 		}
 		_ = syscall.Rmdir(filepath.Dir(file)) // only once it is empty
 	}
-	return nil
+	return durable.SyncFileSystems(e.Removes...)
 }

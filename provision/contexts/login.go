@@ -93,6 +93,9 @@ func Login(ctx context.Context, opts LoginOptions) (LoginResult, error) {
 	if err := SetAddresses(opts.Path, opts.Name, added.Addresses); err != nil {
 		return LoginResult{}, err
 	}
+	if err := durable.SyncFileSystems(opts.dir()); err != nil {
+		return LoginResult{}, err
+	}
 
 	result.Hosts = len(hosts)
 	result.Changed = opts.savedToken() != oldToken || !slices.Equal(added.Addresses, cfg.Contexts[opts.Name].Addresses)

@@ -242,7 +242,7 @@ func (i *installation) addContext(addresses []string, now time.Time) (current bo
 			return false, err
 		}
 	}
-	if err := os.WriteFile(i.file("ca.pem"), []byte(i.Certificate), 0o644); err != nil {
+	if err := (durable.Options{Mode: 0o644}).WriteFile(i.file("ca.pem"), []byte(i.Certificate)); err != nil {
 		return false, err
 	}
 

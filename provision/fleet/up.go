@@ -14,6 +14,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
+	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/names"
 	"github.com/pgctl/pgctl/model/voters"
@@ -120,6 +121,9 @@ func Up(ctx context.Context, opts UpOptions) (UpResult, error) {
 		return UpResult{}, err
 	}
 	if err := os.RemoveAll(in.installation.file(unfinishedFile)); err != nil {
+		return UpResult{}, err
+	}
+	if err := durable.SyncFileSystems(in.installation.dir); err != nil {
 		return UpResult{}, err
 	}
 
@@ -287,10 +291,14 @@ func (in *installer) saveLocalState(isNew bool) (current bool, err error) {
 			in.installation.keyFile())
 	}
 
-	if err := os.WriteFile(in.installation.file(inventoryFile), in.opts.Inventory.text, 0o600); err != nil {
+	if err := durable.WriteFile(in.installation.file(inventoryFile), in.opts.Inventory.text); err != nil {
 		return false, err
 	}
-	return in.installation.addContext(in.installation.serverAddresses(APIPort), time.Now())
+	current, err = in.installation.addContext(in.installation.serverAddresses(APIPort), time.Now())
+	if err != nil {
+		return false, err
+	}
+	return current, durable.SyncFileSystems(in.installation.dir)
 }
 
 // apply changes the hosts and waits until they form an installation.

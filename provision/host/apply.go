@@ -2,6 +2,7 @@ package host
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,14 +25,43 @@ const BackupSuffix = ".before-pgctl"
 // of it. A reboot restarts all units and clears the directory.
 const staleDir = "/run/pgctl-setup"
 
-// Apply executes a step on the local host. An interrupted step can be repeated. If a command fails, the error has the
-// last lines of its output. An unknown step or a relative path is CodeInvalid. It calls ResetUmask.
+// systemDirs are where package managers, systemctl, useradd and localedef write. Any can be a file system of its own.
+var systemDirs = []string{
+	"/", "/etc", "/opt", "/usr", "/usr/local", "/var", "/var/cache", "/var/lib", "/var/lib/pgsql", "/var/lib/postgresql",
+	"/var/log",
+}
+
+// Apply executes a step on the local host, and makes its effects survive a power loss, also those of other programs. An
+// interrupted step can be repeated. If a command fails, the error has the last lines of its output. An unknown step or
+// a relative path is CodeInvalid. It calls ResetUmask.
 func Apply(ctx context.Context, s Step) error {
 	ResetUmask()
 	if err := markStale(s.affectedUnits()); err != nil {
 		return err
 	}
 
+	err := s.execute(ctx)
+	if s.Kind == Reboot { // the shutdown syncs, and would not wait for the answer
+		return err
+	}
+	// A step that has failed may have done a part, which the next run finds in place and does not repeat.
+	synced := durable.SyncFileSystems(s.writtenPaths()...)
+	return cmp.Or(err, synced)
+}
+
+// writtenPaths returns a path on each file system that s may write to.
+func (s Step) writtenPaths() []string {
+	paths := slices.Clone(systemDirs)
+	if filepath.IsAbs(s.Path) {
+		paths = append(paths, s.Path)
+	}
+	if s.File != nil && filepath.IsAbs(s.File.Path) {
+		paths = append(paths, s.File.Path)
+	}
+	return paths
+}
+
+func (s Step) execute(ctx context.Context) error {
 	switch s.Kind {
 	case RepairMode:
 		return OpenPath(s.Path)
@@ -136,7 +166,7 @@ func writeFile(f *File) error {
 
 // replaceFile atomically creates or replaces a file.
 func replaceFile(path string, mode fs.FileMode, text io.Reader) error {
-	options := durable.Options{Mode: mode, SkipDirSync: true}
+	options := durable.Options{Mode: mode}
 	_, err := options.WriteFunc(path, func(w io.Writer) (int64, error) { return io.Copy(w, text) })
 	return err
 }

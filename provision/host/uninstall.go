@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/packaging/pam"
 	"github.com/pgctl/pgctl/system/gate"
@@ -79,7 +80,38 @@ func setStateAside(ctx context.Context, dataDir string) error {
 	if err := os.MkdirAll(to, 0o700); err != nil {
 		return err
 	}
-	return run(ctx, "mv", append([]string{"--backup=numbered", "--target-directory=" + to}, paths...)...)
+	for _, path := range paths {
+		if err := moveInto(ctx, to, path); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// moveInto moves path into dir, where an earlier entry of its name gets a number. Between file systems, mv alone would
+// delete the original before the copy is on disk.
+func moveInto(ctx context.Context, dir, path string) error {
+	target := filepath.Join(dir, filepath.Base(path))
+	if !exists(target) && os.Rename(path, target) == nil {
+		return nil
+	}
+
+	staged := filepath.Join(dir, ".incoming", filepath.Base(path))
+	if err := errors.Join(os.RemoveAll(filepath.Dir(staged)), os.Mkdir(filepath.Dir(staged), 0o700)); err != nil {
+		return err
+	}
+
+	if err := run(ctx, "cp", "--archive", "--no-target-directory", path, staged); err != nil {
+		return err
+	}
+	if err := run(ctx, "mv", "--backup=numbered", "--target-directory="+dir, staged); err != nil {
+		return err
+	}
+	if err := errors.Join(os.Remove(filepath.Dir(staged)), durable.SyncFileSystems(dir)); err != nil {
+		return err
+	}
+
+	return errors.Join(os.RemoveAll(path), durable.SyncDirs(filepath.Dir(path)))
 }
 
 // removeProgram removes the binary last: while that exists, there is something left to do.

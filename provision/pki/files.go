@@ -44,7 +44,7 @@ func (p *KeyPair) Save(certificateFile, keyFile string) error {
 }
 
 func writeAtomic(file string, text []byte, mode os.FileMode) error {
-	return durable.Options{Mode: mode, SkipDirSync: true}.WriteFile(file, text)
+	return durable.Options{Mode: mode}.WriteFile(file, text)
 }
 
 // LoadCA reads a CA certificate and its private key from PEM files. It returns CodeInvalid if a file is missing or
