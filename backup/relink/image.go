@@ -162,7 +162,7 @@ func writeImage(pgdata string, h header) (err error) {
 		return err
 	}
 	compressor := s2.NewWriter(f)
-	defer func() { err = errors.Join(err, compressor.Close(), f.Close()) }()
+	defer func() { err = errors.Join(err, compressor.Close(), f.Sync(), f.Close()) }()
 
 	h.Format = imageFormat
 	if err := gob.NewEncoder(compressor).Encode(h); err != nil {

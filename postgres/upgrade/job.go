@@ -193,9 +193,7 @@ func (j *job) convert(ctx context.Context) error {
 	if err := os.Remove(mark); err != nil {
 		return err
 	}
-
-	// Before it links, pg_upgrade renames pg_control so that the old instance cannot be started. It does not sync that.
-	return durable.SyncDirs(filepath.Join(j.OldData, "global"))
+	return durable.SyncDirs(j.dir)
 }
 
 func moveEntries(from, to string) error {

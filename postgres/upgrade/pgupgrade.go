@@ -14,6 +14,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/internal/redact"
 	"github.com/pgctl/pgctl/postgres/session"
 
@@ -46,7 +47,7 @@ func (j *job) initdb(ctx context.Context, dir string) error {
 	return nil
 }
 
-// pgUpgrade upgrades OldData into the result of initdb in newData, and returns what is left to do by hand.
+// pgUpgrade durably upgrades OldData into the result of initdb in newData, and returns what is left to do by hand.
 func (j *job) pgUpgrade(ctx context.Context, newData string) (notes []string, err error) {
 	oldMajor, oldErr := control.MajorOf(j.OldData)
 	newMajor, err := control.MajorOf(newData)
@@ -84,6 +85,11 @@ func (j *job) pgUpgrade(ctx context.Context, newData string) (notes []string, er
 	}
 	if output, err := j.run(ctx, j.NewBin, "pg_upgrade", args...); err != nil {
 		return nil, fmt.Errorf("pg_upgrade failed (%w): %s", err, explainFailure(output, os.ReadFile))
+	}
+	// After its own sync, pg_upgrade runs the new server once more, with fsync=off. Nor does it sync the renaming of the
+	// old pg_control, which keeps a linked instance from starting.
+	if err := durable.SyncFileSystems(append(tablespaceLinks(newData), newData, j.OldData)...); err != nil {
+		return nil, err
 	}
 
 	updates, _ := os.ReadFile(filepath.Join(j.dir, "update_extensions.sql")) // exists only if there are any

@@ -22,11 +22,15 @@ import (
 // leaves them beside the old ones, which belong to the old incarnation and move or vanish with it.
 func (j *job) separateTablespaces() error {
 	major, err := control.MajorOf(j.dir)
-	links, _ := filepath.Glob(filepath.Join(j.dir, pgdata.TablespaceDir, "*")) // at worst, the pattern matches nothing
-	for _, link := range links {
+	for _, link := range tablespaceLinks(j.dir) {
 		err = errors.Join(err, j.separate(link, major))
 	}
 	return err
+}
+
+func tablespaceLinks(dataDir string) []string {
+	links, _ := filepath.Glob(filepath.Join(dataDir, pgdata.TablespaceDir, "*")) // at worst, the pattern matches nothing
+	return links
 }
 
 func (j *job) separate(link string, major int) error {
