@@ -44,6 +44,9 @@ type Host struct {
 
 	// ClosedPAM lists the files and directories of the PAM module whose modes keep PostgreSQL out.
 	ClosedPAM []string `json:"closedPam,omitempty"`
+
+	// Unguarded is set while the host's configuration wants a guard, but none is running.
+	Unguarded bool `json:"unguarded,omitempty"`
 }
 
 // PostgresVersion is a PostgreSQL installation on a host.

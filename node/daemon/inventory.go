@@ -11,18 +11,20 @@ import (
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/postgres/pooler"
 	"github.com/pgctl/pgctl/provision/host"
 	"github.com/pgctl/pgctl/system/netif"
 )
 
-// inventory tracks the PostgreSQL versions, libraries, extensions, locales and PgBouncer installed on the host, and
-// its subnets.
+// inventory tracks the PostgreSQL versions, libraries, extensions, locales and PgBouncer installed on the host, its
+// subnets, and whether its guard runs.
 type inventory struct {
-	globs   []string      // patterns of bin directories
-	changed chan struct{} // signaled after each scan; buffered
-	network bool          // report subnets
+	globs   []string        // patterns of bin directories
+	changed chan struct{}   // signaled after each scan; buffered
+	network bool            // report subnets
+	guard   *instance.Guard // nil if it is disabled
 
 	mu        sync.Mutex
 	versions  []model.PostgresVersion
@@ -30,6 +32,7 @@ type inventory struct {
 	pgBouncer string // version
 	subnets   []string
 	closedPAM []string // see model.Host
+	unguarded bool     // likewise
 }
 
 // run rescans until ctx is canceled: every minute, and within seconds of an installation, because the user is about
@@ -39,8 +42,13 @@ func (p *inventory) run(ctx context.Context) {
 	paths := p.watchedPaths()
 	scanned := changeTimes(paths)
 	age := time.Duration(0)
+	guardWasMissing := p.guard.Missing()
 
 	for clock.Sleep(ctx, interval) == nil {
+		guardIsMissing := p.guard.Missing()
+		p.setUnguarded(guardWasMissing && guardIsMissing) // once may be its restart
+		guardWasMissing = guardIsMissing
+
 		current := changeTimes(paths)
 		age += interval
 		if age >= time.Minute || !slices.Equal(current, scanned) {
@@ -49,6 +57,15 @@ func (p *inventory) run(ctx context.Context) {
 			scanned = current
 			age = 0
 		}
+	}
+}
+
+func (p *inventory) setUnguarded(unguarded bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.unguarded != unguarded {
+		p.unguarded = unguarded
+		p.notify()
 	}
 }
 
@@ -133,4 +150,5 @@ func (p *inventory) describe(host *model.Host) {
 	host.PgBouncer = p.pgBouncer
 	host.Subnets = p.subnets
 	host.ClosedPAM = p.closedPAM
+	host.Unguarded = p.unguarded
 }

@@ -124,6 +124,7 @@ func (d *daemon) open() error {
 func (d *daemon) openNode() {
 	cfg := d.config
 	d.guard = instance.NewGuard(cfg)
+	d.versions.guard = d.guard
 	if d.guard != nil {
 		d.onClose(d.guard.Close)
 	}

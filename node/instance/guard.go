@@ -39,6 +39,9 @@ func (g *Guard) Extend(incarnation model.Incarnation, epoch model.Epoch, until m
 // Close releases the deadline file. Armed deadlines stay in effect. It never fails.
 func (g *Guard) Close() error { return g.deadlines.Close() }
 
+// Missing reports whether the guard is enabled but does not run. g may be nil.
+func (g *Guard) Missing() bool { return g != nil && g.deadlines.CheckAlive() != nil }
+
 // required reports whether a primary in lease mode may be open only while the guard works.
 func (g *Guard) required() bool {
 	return g != nil && (g.mode == config.GuardRequired || g.watchdogMode == config.GuardRequired)

@@ -132,6 +132,9 @@ func (v *view) checkHosts() api.Check {
 			return failDisk(h.Name, v.diskFaults[h.Name][0])
 		case !v.responsive[h.Name]:
 			return fail("host "+h.Name+" does not respond", "start its daemon, or run pgctl host remove "+h.Name)
+		case h.Unguarded:
+			return fail("the guard is not running on host "+h.Name+", so nothing stops a primary there if the daemon hangs",
+				"run pgctl up, or on that host: systemctl enable --now pgctl-guard")
 		case len(h.ClosedPAM) > 0:
 			return fail("PostgreSQL cannot read the PAM module on host "+h.Name+", so logins with a token fail there",
 				"run pgctl up, or on that host: chmod go+rX "+strings.Join(h.ClosedPAM, " "))
