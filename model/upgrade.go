@@ -53,6 +53,10 @@ type Upgrade struct {
 	Accepted []string      `json:"accepted,omitempty"` // the losses and the names that an operator has agreed to
 	Link     bool          `json:"link,omitempty"`     // pg_upgrade links the primary's files instead of copying them
 
+	// Host runs pg_upgrade on the real data, and had the boot ID Boot when it was told to. Both are empty before that.
+	Host string `json:"host,omitempty"`
+	Boot string `json:"boot,omitempty"`
+
 	Stopped  time.Time `json:"stopped,omitzero"`   // when the primary was told to stop
 	Downtime float64   `json:"downtime,omitempty"` // seconds from then until the new primary was told to open
 }

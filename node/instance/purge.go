@@ -55,10 +55,21 @@ func (j *Janitor) removePurged(ctx context.Context, _ service.Key) (time.Duratio
 		}
 
 		what := "the data of purged cluster "
-		if _, exists := j.Store.State().Cluster(local.Cluster); exists {
+		cluster, exists := j.Store.State().Cluster(local.Cluster)
+		if exists {
 			what = "discarded data of "
 		}
-		if err := j.removeDir(ctx, dir, local); err != nil {
+
+		remove := j.removeDir
+		if explainsFailedUpgrade(&cluster, dir) {
+			if hasOnlyLog(dir) {
+				continue
+			}
+			remove = j.removeAllButLog
+			what = "all but the log of the " + what
+		}
+
+		if err := remove(ctx, dir, local); err != nil {
 			failed = errors.Join(failed, fmt.Errorf("remove %s: %w", dir, err))
 			continue
 		}
@@ -120,6 +131,22 @@ func hasOwnData(dir string, local ha.Local) bool {
 // removeDir kills an incarnation's processes and deletes its tablespaces, WAL and directory. It renames pgdata first
 // and deletes the state file last, so that an interrupted removal is resumed.
 func (j *Janitor) removeDir(ctx context.Context, dir string, local ha.Local) error {
+	if err := j.removeAllButLog(ctx, dir, local); err != nil {
+		return err
+	}
+	if err := removeAll(ctx, filepath.Join(dir, logDir)); err != nil {
+		return err
+	}
+
+	if err := userfs.Own.RemoveAll(dir); err != nil {
+		return err
+	}
+	j.Deps.Disks.RemoveIfEmpty(filepath.Dir(dir))
+	return nil
+}
+
+// removeAllButLog is like removeDir, but leaves dir with the logs and the state file.
+func (j *Janitor) removeAllButLog(ctx context.Context, dir string, local ha.Local) error {
 	data := filepath.Join(dir, "pgdata")
 	trash := filepath.Join(dir, "purged")
 	if err := (process.Local{}).KillAll(ctx, data); err != nil {
@@ -159,16 +186,12 @@ func (j *Janitor) removeDir(ctx context.Context, dir string, local ha.Local) err
 		return err
 	}
 	for _, e := range entries {
-		if e.Name() != localFile {
+		if e.Name() != localFile && e.Name() != logDir {
 			if err := removeAll(ctx, filepath.Join(dir, e.Name())); err != nil {
 				return err
 			}
 		}
 	}
-	if err := userfs.Own.RemoveAll(dir); err != nil {
-		return err
-	}
-	j.Deps.Disks.RemoveIfEmpty(filepath.Dir(dir))
 	return nil
 }
 

@@ -82,3 +82,23 @@ func isDiscarded(state *raftstore.State, dir string, local ha.Local) bool {
 	_, err := files.Lstat(filepath.Join(dir, "pgdata/global/pg_control.old"))
 	return err == nil && os.IsNotExist(missing) && len(c.Status.Replaced) > 0 && l.Phase == model.Steady
 }
+
+// logDir is the subdirectory of an incarnation with the logs of PostgreSQL.
+const logDir = "log"
+
+// explainsFailedUpgrade reports whether the discarded incarnation in dir has logs that may tell why the upgrade of c was
+// rolled back. They are wanted until it is retried or withdrawn.
+func explainsFailedUpgrade(c *model.Cluster, dir string) bool {
+	if !c.Status.Upgrade.In(model.UpgradeFailed) || !strings.HasSuffix(dir, model.ReplacedSuffix) {
+		return false
+	}
+	logs, _ := userfs.OwnerOf(filepath.Join(dir, logDir)).ReadDir(filepath.Join(dir, logDir)) // it may be missing
+	return len(logs) > 0
+}
+
+// hasOnlyLog reports whether nothing but the logs and the state file is left of the incarnation in dir.
+func hasOnlyLog(dir string) bool {
+	entries, err := userfs.Own.ReadDir(dir)
+	isOther := func(e os.DirEntry) bool { return e.Name() != logDir && e.Name() != localFile }
+	return err == nil && !slices.ContainsFunc(entries, isOther)
+}

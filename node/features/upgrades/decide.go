@@ -298,6 +298,8 @@ func (m *move) stop(v *view) {
 	}
 
 	u.Phase = model.UpgradeConverting
+	u.Host = primary.Host
+	u.Boot = primary.host.Boot
 	m.announce(model.SeverityInfo, model.EventUpgradeConverting, "running pg_upgrade on %s", primary.Name)
 }
 
@@ -382,8 +384,16 @@ func (m *move) rollBack(v *view) {
 			m.discard = append(m.discard, i.Incarnation)
 		}
 	}
+
+	// A host reports the symptoms before it has registered its new boot, so the rollback began without this cause.
+	u := &m.next
+	if slices.ContainsFunc(v.members, func(i member) bool { return i.Host == u.Host && i.host.Boot != u.Boot }) {
+		u.Error = fmt.Sprintf("host %s restarted during the upgrade (%.1000s)", u.Host, u.Error)
+	}
+
 	m.enter(model.UpgradeFailed)
-	m.announce(model.SeverityWarning, model.EventUpgradeRolledBack, "the cluster is back on PostgreSQL %d", m.next.From)
+	m.announce(model.SeverityWarning, model.EventUpgradeRolledBack, "the cluster is back on PostgreSQL %d: %s",
+		u.From, u.Error)
 }
 
 func (v *view) member(name string) *member {

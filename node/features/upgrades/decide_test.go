@@ -146,3 +146,25 @@ func TestStalledUpgradeFreesWorker(t *testing.T) {
 		t.Errorf("without its worker, the upgrade does not complete: %+v", m)
 	}
 }
+
+func TestRollbackNamesRestartOfHost(t *testing.T) {
+	const symptom = "PostgreSQL exited unexpectedly"
+	for boot, want := range map[string]string{
+		"first":  symptom,
+		"second": "host h0 restarted during the upgrade (" + symptom + ")",
+	} {
+		v := prepared()
+		u := v.cluster.Status.Upgrade
+		u.Phase = model.UpgradeStopping
+		v.members[0].host.Boot = "first"
+		v.members[0].probe = &Probe{Stopped: true, End: model.Position{Timeline: 2, LSN: 100}}
+		*u = decide(v).next
+
+		u.Phase = model.UpgradeRollingBack
+		u.Error = symptom
+		v.members[0].host.Boot = boot
+		if m := decide(v); !m.next.In(model.UpgradeFailed) || m.next.Error != want {
+			t.Errorf("in the %s boot: %+v, want the error %q", boot, m.next, want)
+		}
+	}
+}

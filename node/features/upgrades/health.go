@@ -87,6 +87,10 @@ func checkUpgrade(h *health.Check) {
 		p.Message = fmt.Sprintf("%swas given up; the cluster has version %d", subject, u.From)
 		p.Reason = u.Error
 		p.Hint = "remove the cause and run pgctl upgrade retry " + name + withdraw
+		if u.Host != "" {
+			p.Hint += fmt.Sprintf("; until then, host %s keeps any log of PostgreSQL %d in instances/%s-*/*%s/log",
+				u.Host, u.To, name, model.ReplacedSuffix)
+		}
 		p.NeedsOperator = true
 	default:
 	}

@@ -168,6 +168,8 @@ func planRetry(c *model.Cluster, r api.UpgradeRequest) (raftstore.Command, api.U
 	plan.Steps = steps
 
 	u.Error = ""
+	u.Host = ""
+	u.Boot = ""
 	rehearsed := u.Report.Seconds > 0 && len(model.Unaccepted(u.Report.Differences, u.Accepted)) == 0
 	if u.In(model.UpgradeHeld) && rehearsed {
 		u.Phase = model.UpgradePreparing
