@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -277,6 +278,31 @@ func (w *Writer) Report() Report {
 	return r
 }
 
+// Acknowledged returns the IDs of the rows that have been acknowledged so far, in ascending order.
+func (w *Writer) Acknowledged() []int64 {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return slices.Sorted(slices.Values(w.acknowledged))
+}
+
+// Excuse takes rows out of the record, because the test itself has destroyed every copy of them. ids must be sorted.
+func (w *Writer) Excuse(ids []int64) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.acknowledged = slices.DeleteFunc(w.acknowledged, func(id int64) bool {
+		_, excused := slices.BinarySearch(ids, id)
+		return excused
+	})
+}
+
+// ForgetTimelines begins the search for split brain anew. After all hosts have gone back in time, they may use a
+// timeline again.
+func (w *Writer) ForgetTimelines() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	clear(w.timelines)
+}
+
 // Failure returns the most recent connection or write error joined with any journal error, or nil.
 func (w *Writer) Failure() error {
 	w.mu.Lock()
@@ -307,6 +333,7 @@ func (w *Writer) MissingAt(ctx context.Context, dsn string) ([]int64, error) {
 	other.config.DSN = dsn
 	other.config.ConnectTimeout = 10 * time.Second // latency does not matter here
 
+	expected := w.Acknowledged() // a running writer adds rows that the query cannot see
 	present := map[int64]bool{}
 	err := other.withConn(ctx, func(conn *pgx.Conn) error {
 		rows, err := conn.Query(ctx, "SELECT id FROM "+table)
@@ -323,10 +350,8 @@ func (w *Writer) MissingAt(ctx context.Context, dsn string) ([]int64, error) {
 		return nil, err
 	}
 
-	w.mu.Lock()
-	defer w.mu.Unlock()
 	var missing []int64
-	for _, id := range w.acknowledged {
+	for _, id := range expected {
 		if !present[id] {
 			missing = append(missing, id)
 		}

@@ -6,12 +6,14 @@
 //   - H2. When the cause is gone, service returns, at the latest after the command that the status gives.
 //   - H3. Without a fault, there is no problem and no error event.
 //   - H4. The outage that an event reports is within 2 s of the client's.
+//   - H5. No problem or event tells of a revert before the lab has made one.
 package promise
 
 import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pgctl/pgctl/api"
@@ -41,7 +43,7 @@ type Fault struct {
 
 // Check fails if a promise is broken. Each line of the error begins with the name of one.
 func Check(t Timeline, f Fault) error {
-	failures := []error{t.checkRecovery(), t.checkQuiet()}
+	failures := []error{t.checkRecovery(), t.checkQuiet(), t.checkNoFalseRevert()}
 	for _, o := range t.outages() {
 		if o.length() >= notable && !f.NoQuorum {
 			failures = append(failures, t.checkReported(o))
@@ -126,6 +128,28 @@ func (t Timeline) checkQuiet() error {
 	answered := slices.ContainsFunc(t.Samples, func(s Sample) bool { return s.Error == "" })
 	if !answered {
 		return errors.New("H3: no server ever gave a status")
+	}
+	return nil
+}
+
+// RevertCodes are the problems that tell of a host that went back in time, or of a copy of one.
+var RevertCodes = []model.ProblemCode{
+	"reverted", "commits-missing", "repository-ahead", "second-writer", "store-reverted",
+}
+
+func (t Timeline) checkNoFalseRevert() error {
+	tooEarly := func(at time.Time) bool { return t.Reverted.IsZero() || at.Before(t.Reverted) }
+	isRevert := func(code model.ProblemCode) bool { return slices.Contains(RevertCodes, code) }
+	for _, s := range t.Samples {
+		if tooEarly(s.At) && slices.ContainsFunc(s.codes(), isRevert) {
+			return fmt.Errorf("H5: at %s no host had been reverted, but %s said: %s", clock(s.At), s.Server, s)
+		}
+	}
+
+	for _, e := range t.Events {
+		if tooEarly(e.At) && (isRevert(e.Code) || strings.HasPrefix(e.Kind.String(), "revert.")) {
+			return fmt.Errorf("H5: at %s no host had been reverted, but the event %s: %s", clock(e.At), e.Kind, e.Message)
+		}
 	}
 	return nil
 }

@@ -17,6 +17,7 @@ const AttemptInterval = 500 * time.Millisecond
 type Timeline struct {
 	Began    time.Time // new clients could commit then
 	Injected time.Time // when the fault began; zero if there was none
+	Reverted time.Time // when the lab first reverted or cloned a host; zero if it has not
 	Healed   time.Time // when the lab began to remove it
 	Ended    time.Time
 

@@ -35,6 +35,8 @@ const (
 type Env struct {
 	Lab  *hosts.Lab
 	Load Load // workload during faults
+	// LabProgram is the path of the command lab, which is the router of a clone.
+	LabProgram string
 
 	api     *client.Client
 	logf    func(string, ...any)
@@ -158,6 +160,12 @@ func (s state) standbys() []member {
 	return slices.DeleteFunc(slices.Clone(s.members), func(m member) bool {
 		return m.incarnation == s.primary.incarnation
 	})
+}
+
+// timeline returns that of the latest promotion.
+func (s state) timeline() model.Timeline {
+	history := s.detail.Leadership.History
+	return history[len(history)-1].Timeline
 }
 
 func (env *Env) observe(ctx context.Context) (state, error) {

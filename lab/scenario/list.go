@@ -39,6 +39,7 @@ func All() []Scenario {
 		impostorScenarios(),
 		headroomScenarios(),
 		waitingScenarios(),
+		revertScenarios(),
 	)
 }
 

@@ -30,7 +30,8 @@ import (
 //	PGCTL_LAB          short (one failover), all, or a regular expression for scenario names
 //	PGCTL_LAB_LOAD     idle (default), pgbench or none
 //	PGCTL_LAB_MIX      a duration; injects random faults for that long instead
-//	PGCTL_LAB_SEED     seed for PGCTL_LAB_MIX
+//	PGCTL_LAB_REVERTS  a number; runs that many rounds of random reverts instead
+//	PGCTL_LAB_SEED     seed for either
 //	PGCTL_LAB_BINARY   pgctl binary to test instead of building one
 //	PGCTL_LAB_RESULTS  file that collects the results of several runs for the table
 //	PGCTL_LAB_NAME     lab name; labs with different names can run concurrently
@@ -165,6 +166,7 @@ func (w *worker) ensureLab(ctx context.Context, layout scenario.Layout) error {
 	w.logf("lab %s is up after %.0f s", w.name, time.Since(start).Seconds())
 
 	env.Load = w.load
+	env.LabProgram = w.programs.router
 	w.env = env
 	w.layout = layout
 	return nil
@@ -191,11 +193,15 @@ func selectScenarios(t *testing.T) (list []scenario.Scenario, load scenario.Load
 		if err != nil {
 			t.Fatalf("PGCTL_LAB_MIX: %v", err)
 		}
-		seed, err := strconv.ParseUint(os.Getenv("PGCTL_LAB_SEED"), 10, 64)
-		if err != nil {
-			seed = uint64(time.Now().Unix())
+		return []scenario.Scenario{scenario.RandomSequence(labSeed(), duration)}, load, duration + limit
+	}
+	if text := os.Getenv("PGCTL_LAB_REVERTS"); text != "" {
+		rounds, err := strconv.Atoi(text)
+		if err != nil || rounds < 1 {
+			t.Fatal("PGCTL_LAB_REVERTS must be a positive number")
 		}
-		return []scenario.Scenario{scenario.RandomSequence(seed, duration)}, load, duration + limit
+		limit += time.Duration(rounds) * 2 * time.Minute
+		return []scenario.Scenario{scenario.RandomReverts(labSeed(), rounds)}, load, limit
 	}
 	wanted := os.Getenv("PGCTL_LAB")
 	pattern, err := regexp.Compile(wanted)
@@ -211,6 +217,15 @@ func selectScenarios(t *testing.T) (list []scenario.Scenario, load scenario.Load
 		}
 	}
 	return list, load, limit
+}
+
+// labSeed returns PGCTL_LAB_SEED, or else a new seed.
+func labSeed() uint64 {
+	seed, err := strconv.ParseUint(os.Getenv("PGCTL_LAB_SEED"), 10, 64)
+	if err != nil {
+		return uint64(time.Now().Unix())
+	}
+	return seed
 }
 
 // startLab boots a lab that is removed when the test ends, unless PGCTL_LAB_KEEP is set.
