@@ -276,6 +276,8 @@ func upgradeRolledBack(r *replacement, _ string) {
 	if !r.outgoing.Leadership.Serving && c.Status.Upgrade != nil {
 		u.Error = cmp.Or(c.Status.Upgrade.Error, u.Error)
 		u.Report = c.Status.Upgrade.Report
+		u.Host = c.Status.Upgrade.Host
+		u.Boot = c.Status.Upgrade.Boot
 	}
 
 	r.next.Status.Upgrade = &u

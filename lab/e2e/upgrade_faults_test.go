@@ -182,6 +182,46 @@ func TestMajorUpgradeFaults(t *testing.T) {
 	waitRemoved(t, name)
 }
 
+// The new version cannot start. Its data is deleted, but its log stays until the upgrade is withdrawn.
+func TestRolledBackUpgradeKeepsLog(t *testing.T) {
+	rareCase(t, "upgrade")
+
+	const (
+		name      = "unstarted"
+		converted = "pg_upgrade.real.after"
+	)
+	b := installBreakpoints(t)
+	text := manifest(name, 1)
+	apply(t, text)
+
+	b.set(converted)
+	if out, err := runCLI(atVersion(text, 18), "apply", "-f", "-", "--yes", "--wait=false"); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	b.await(converted)
+	segments, _ := filepath.Glob(testbed.dir + "/*/data/instances/*/*/pgdata.new/pg_wal/0*") // well formed
+	for _, segment := range segments {
+		b.check(os.Remove(segment))
+	}
+	b.clear(converted)
+
+	awaitUpgrade(t, name, model.UpgradeFailed)
+	eventually(t, "only the log is left", func() (bool, string) {
+		data := instanceFiles(t, name, "*.replaced/pgdata")
+		logs := instanceFiles(t, name, "*.replaced/log/postgresql.log")
+		return data == 0 && logs == 1, fmt.Sprint(data, " data directories and ", logs, " logs")
+	})
+	if out, _ := runCLI("", "status", name); !strings.Contains(out, "keeps any log of PostgreSQL 18") {
+		t.Errorf("the status does not say where the log is:\n%s", out)
+	}
+
+	apply(t, text)
+	eventually(t, "the log is deleted", func() (bool, string) {
+		n := instanceFiles(t, name, "*.replaced")
+		return n == 0, fmt.Sprint(n, " directories")
+	})
+}
+
 // The rehearsal finds a role's setting that the new version lacks, which pg_upgrade --check does not. The cluster has
 // one instance, whose files are therefore copied.
 func TestMajorUpgradeRehearsal(t *testing.T) {
