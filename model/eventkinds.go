@@ -484,6 +484,10 @@ var (
 		"A snapshot of the installation could not be saved.")
 	EventSnapshotSaved = declareEvent("snapshot.saved",
 		"Snapshots of the installation are saved, for the first time or after a failure.")
+	EventRevertStore = declareEvent("revert.store",
+		"The Raft servers went back in time, and have lost changes that a host had seen.")
+	EventRevertDismissed = declareEvent("revert.store-dismissed",
+		"An operator has dismissed the changes that a reverted store has lost.")
 	EventStoreBehind = declareEvent("store.behind",
 		"An instance reports a later epoch than the store has, so the store has lost updates.")
 	EventStoreRecovered = declareEvent("store.recovered",

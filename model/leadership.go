@@ -186,6 +186,10 @@ type Leadership struct {
 	// ReservedTimeline is the highest timeline seen on an instance without having been allocated, or zero. Such IDs
 	// come from promotions outside pgctl and are never allocated.
 	ReservedTimeline Timeline `json:"reservedTimeline,omitempty"`
+	// ReservedEpoch and ReservedRuleVersion are the highest that changes have used which a reverted store has lost, or
+	// zero. Their timelines count towards ReservedTimeline.
+	ReservedEpoch       Epoch  `json:"reservedEpoch,omitempty"`
+	ReservedRuleVersion uint64 `json:"reservedRuleVersion,omitempty"`
 }
 
 // EffectiveRule returns the rule that the primary must configure: NextRule if there is one, otherwise Rule.

@@ -83,10 +83,16 @@ func (s *Store) Apply(ctx context.Context, cmds ...Command) (Result, error) {
 		return Result{state.index}, state.try(unit)
 	}
 
+	return s.commit(ctx, unit)
+}
+
+// commit has the Raft leader propose a unit, and waits for the result.
+func (s *Store) commit(ctx context.Context, unit []byte) (Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
 	defer cancel()
+
 	var index uint64
-	err = s.withLeader(ctx, func(leader string) error {
+	err := s.withLeader(ctx, func(leader string) (err error) {
 		index, err = s.callLeader(ctx, leader, opApply, unit)
 		return err
 	})

@@ -42,8 +42,25 @@ func (s *Store) authorize(host string, unit []byte) error {
 				"command %s was refused: %s is not a Raft server and may act only on itself and its instances",
 				kindOf(c), host).WithHint("send the request to one of the hosts listed by pgctl system raft list")
 		}
+		if report, ok := c.(*recordRevert); ok {
+			if err := s.checkProvesRevert(report.Receipt); err != nil {
+				return err
+			}
+		}
 	}
 	return s.checkSpecs(commands)
+}
+
+// checkProvesRevert fails with CodeUnauthorized if no server has signed r, and with CodeConflict if it was not lost.
+func (s *Store) checkProvesRevert(r receipt) error {
+	if !s.isGenuine(r) {
+		return model.Errorf(model.CodeUnauthorized, "the receipt for index %d was not signed with the secret key",
+			r.Command.Index)
+	}
+	if s.judge(r) != missing {
+		return model.Errorf(model.CodeConflict, "the store has not lost index %d", r.Command.Index)
+	}
+	return nil
 }
 
 // IsServer reports whether host is a Raft server. A server consults its Raft configuration, and an agent the host's

@@ -124,6 +124,9 @@ var kinds = map[string]Command{
 	"restore.begin":  restoreBegin{},
 	"restore.chunk":  restoreChunk{},
 	"restore.commit": restoreCommit{},
+
+	"revert.record":  recordRevert{},
+	"revert.dismiss": DismissReverts{},
 }
 
 // kindNames is the inverse of kinds.

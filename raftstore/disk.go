@@ -3,6 +3,7 @@ package raftstore
 import (
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -35,14 +36,17 @@ const (
 // at the first failed write, after which the contents of the file are unknown. Only a lack of space is waited out.
 type disk struct {
 	*raftboltdb.BoltStore
-	file         *os.File // second handle of the database, for reserveSpace
-	lock         *os.File
-	writes       *writeTimer
-	closing      <-chan struct{}          // ends the wait for space
-	fail         func(error)              // stops the server
-	onFull       func(error)              // called when a write begins to wait for space
-	running      atomic.Bool              // set once callers are Raft's own goroutines
-	lastSnapshot atomic.Pointer[position] // last entry included in the newest snapshot
+	file             *os.File // second handle of the database, for reserveSpace
+	lock             *os.File
+	writes           *writeTimer
+	closing          <-chan struct{}           // ends the wait for space
+	fail             func(error)               // stops the server
+	onFull           func(error)               // called when a write begins to wait for space
+	running          atomic.Bool               // set once callers are Raft's own goroutines
+	lastSnapshot     atomic.Pointer[position]  // last entry included in the newest snapshot
+	raft             atomic.Pointer[raft.Raft] // nil until it has started
+	run              uint64                    // see stamp
+	committedAtStart uint64                    // by the stamps of the log
 
 	mu          sync.Mutex // serializes writes and guards the fields below
 	writeErr    error      // first write error
@@ -60,7 +64,7 @@ func openDisk(dir string, fail func(error), generation uint64) (*disk, identity,
 		return nil, self, err
 	}
 
-	d := &disk{lock: lock, fail: fail, onFull: func(error) {}, writes: newWriteTimer()}
+	d := &disk{lock: lock, fail: fail, onFull: func(error) {}, writes: newWriteTimer(), run: rand.Uint64() | 1}
 	if err := d.openDatabase(filepath.Join(dir, databaseFile)); err != nil {
 		err = model.Errorf(model.CodeUnavailable, "cannot open the Raft log in %s: %w", dir, err).
 			WithHint("if the file is corrupt, replace this server; the other servers hold the same state")
@@ -198,12 +202,62 @@ func (d *disk) StoreLogs(logs []*raft.Log) error {
 		return nil
 	}
 
+	for _, entry := range logs {
+		if len(entry.Extensions) == 0 { // this server has created it, and no other goroutine has seen it yet
+			entry.Extensions = stamp{d.committed(), d.run}.encode()
+		}
+	}
+
 	return d.write("the Raft log", func() error {
 		if err := d.prepareAppend(logs[0].Index); err != nil {
 			return err
 		}
 		return d.BoltStore.StoreLogs(logs)
 	})
+}
+
+// loadCommitted reads from the log how far it is committed. Raft itself forgets that in a restart. The stamp is at most
+// announceAfter behind, since an entry follows each commit.
+func (d *disk) loadCommitted() {
+	var entry raft.Log
+	if last, err := d.LastIndex(); err == nil && d.BoltStore.GetLog(last, &entry) == nil {
+		d.committedAtStart = stampOf(&entry).committed
+	}
+}
+
+// committed returns the highest index that this server knows to be committed.
+func (d *disk) committed() uint64 {
+	index := max(d.committedAtStart, d.snapshotIndex())
+	if r := d.raft.Load(); r != nil {
+		return max(index, r.CommitIndex())
+	}
+	return index
+}
+
+func (d *disk) snapshotIndex() uint64 {
+	if s := d.lastSnapshot.Load(); s != nil {
+		return s.index
+	}
+	return 0
+}
+
+// idAt returns the ID of an entry, or false if the log does not have it.
+func (d *disk) idAt(index uint64) (entryID, bool) {
+	var entry raft.Log
+	if d.BoltStore.GetLog(index, &entry) != nil {
+		return entryID{}, false
+	}
+	return idOf(&entry), true
+}
+
+// currentID is idAt for an index from the end of the newest snapshot on. There the log may lack the entry, or after a
+// crash still have one that the snapshot has replaced.
+func (d *disk) currentID(index uint64) entryID {
+	id, _ := d.idAt(index)
+	if s := d.lastSnapshot.Load(); s != nil && s.index >= index && (s.index != id.Index || s.term != id.Term) {
+		return entryID{Index: s.index, Term: s.term}
+	}
+	return id
 }
 
 // prepareAppend ensures that appending an entry at index leaves the log contiguous.

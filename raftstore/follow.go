@@ -24,6 +24,7 @@ type FollowConfig struct {
 	Addresses      func() []string                    // returns the known Raft addresses (host:port)
 	TLS            *tls.Config                        // see Config
 	GenerationFile string                             // see Config
+	EvidenceDir    string                             // see Config
 	VerifyPeer     VerifyFunc                         // see Config
 	Log            *slog.Logger                       // nil disables logging
 	ExplainError   func(peer string, err error) error // see Config
@@ -54,7 +55,9 @@ func Follow(c FollowConfig) (*Store, error) {
 	s.addresses = c.Addresses
 	s.dialer.verify = c.VerifyPeer
 	s.dialer.limiter.explain = c.ExplainError
-	s.start(func() { s.followServers(s.ctx) })
+	s.evidenceDir = c.EvidenceDir
+	s.loadEvidence()
+	s.start(func() { s.followServers(s.ctx) }, s.tendEvidence)
 	return s, nil
 }
 
@@ -73,7 +76,12 @@ func (s *Store) followServers(ctx context.Context) {
 			if ctx.Err() != nil {
 				return
 			}
-			if err := s.followServer(ctx, address); err != nil && ctx.Err() == nil {
+			err := s.followServer(ctx, address)
+			if errors.Is(err, ErrReverted) {
+				s.Abort(errors.Join(err, s.keep(s.State(), s.latestReceipt(), true)))
+				return
+			}
+			if err != nil && ctx.Err() == nil {
 				s.log.Debug("state stream ended", "peer", address, "err", err)
 			}
 			lost = address
@@ -91,11 +99,15 @@ func (s *Store) followServer(ctx context.Context, address string) error {
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 
 	resume := byte(frameResume)
+	have := binary.AppendUvarint(nil, s.streamed.current.Load().index)
 	if s.raft != nil {
 		resume = frameResumeServer
+	} else {
+		have = append(have, s.Receipt()...)
 	}
+
 	w := &streamWriter{conn, bufio.NewWriter(conn)}
-	_ = w.frame(resume, binary.AppendUvarint(nil, s.streamed.current.Load().index)) // Flush reports the error
+	_ = w.frame(resume, have) // Flush reports the error
 	if err := w.out.Flush(); err != nil {
 		return err
 	}
@@ -120,6 +132,10 @@ func (s *Store) followServer(ctx context.Context, address string) error {
 			err = s.streamed.applyDelta(payload)
 		case frameAge:
 			err = s.recordAge(received, payload)
+		case frameReceipt:
+			err = s.recordReceipt(payload)
+		case frameReverted:
+			return ErrReverted
 		default:
 			err = fmt.Errorf("unknown frame type %q", kind)
 		}
@@ -131,6 +147,15 @@ func (s *Store) followServer(ctx context.Context, address string) error {
 			return err
 		}
 	}
+}
+
+func (s *Store) recordReceipt(payload []byte) error {
+	var r receipt
+	if err := json.Unmarshal(payload, &r); err != nil {
+		return err
+	}
+	s.received.Store(&r)
+	return nil
 }
 
 // maxServerAge is how long a server may be without a Raft leader before its agents switch to another server.
@@ -182,11 +207,14 @@ func (s *Store) loadStream(r *snapshotReader) error {
 		return err
 	}
 
-	if current := s.streamed.current.Load(); index < current.index {
-		if current.hasClusters() && !(&State{txn: db.Txn(false)}).hasClusters() {
-			s.awaitingRestore.Store(true)
-			return errAwaitingRestore
-		}
+	current := s.streamed.current.Load()
+	next := &State{txn: db.Txn(false)}
+	replaced := index < current.index || lastTenure(next.txn).Group != lastTenure(current.txn).Group
+	if replaced && current.hasClusters() && !next.hasClusters() {
+		s.awaitingRestore.Store(true)
+		return errAwaitingRestore
+	}
+	if index < current.index {
 		s.Abort(ErrGroupReplaced)
 		return ErrGroupReplaced
 	}

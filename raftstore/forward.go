@@ -22,6 +22,7 @@ const (
 	opRead    = 'r' // response: the index that a linearizable read must wait for
 	opServers = 's' // response: []ServerInfo as JSON
 	opStatus  = 'w' // response: ServerStatus as JSON
+	opInquire = 'q' // payload: inquiry as JSON; response: inquiryResponse as JSON
 
 	opOK        = '+'
 	opError     = '-' // errorResponse as JSON

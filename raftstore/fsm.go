@@ -27,6 +27,7 @@ type fsm struct {
 	barrierIndex atomic.Uint64 // index of the last barrier or configuration entry applied
 	configIndex  atomic.Uint64 // index of the last configuration change; 0 if unknown
 	logBytes     atomic.Int64  // bytes applied since the last snapshot
+	digest       uint64        // of the last entry applied; see entryID
 	recent       changeBuffer
 	stop         func(error) // stops this server
 	haltErr      error       // set by an entry from a newer version; nothing more is applied
@@ -49,6 +50,7 @@ func (f *fsm) replace(db *memdb.MemDB, d *derived, index uint64) {
 	f.derived = d
 	f.replaced = make(chan struct{})
 	f.recent.clear(index)
+	f.digest = 0
 	f.publish(index)
 	if old != nil {
 		close(old)
@@ -64,6 +66,7 @@ func (f *fsm) publish(index uint64) {
 		db:        f.db,
 		byHost:    f.derived.byHost,
 		index:     index,
+		digest:    f.digest,
 		next:      next,
 		replaced:  f.replaced,
 		supersede: func() { close(next) },
@@ -92,7 +95,9 @@ func (f *fsm) Apply(entry *raft.Log) any {
 		return results
 	}
 
+	id := idOf(entry)
 	t := f.begin(entry.Index)
+	t.recordTenure(id, f.current.Load().index)
 	for i, unit := range units {
 		results[i] = t.apply(unit)
 		if model.CodeOf(results[i]) == model.CodeUnavailable && f.stop != nil { // restoring a newer version's snapshot
@@ -105,6 +110,7 @@ func (f *fsm) Apply(entry *raft.Log) any {
 
 	t.txn.Commit()
 	f.recent.add(entry.Index, t.journal)
+	f.digest = id.Digest
 	f.publish(entry.Index)
 	return results
 }
@@ -217,7 +223,7 @@ func loadSnapshot(r io.Reader, unmarshal unmarshalFunc) (*memdb.MemDB, *derived,
 	db := newDB()
 	d := newDerived()
 	txn := db.Txn(true)
-	index, err := readSnapshot(r, unmarshal, func(tb *table, row any) error {
+	header, err := readSnapshot(r, unmarshal, func(tb *table, row any) error {
 		d.update(change{tb, nil, row})
 		return txn.Insert(tb.name, row)
 	})
@@ -227,7 +233,7 @@ func loadSnapshot(r io.Reader, unmarshal unmarshalFunc) (*memdb.MemDB, *derived,
 	}
 
 	txn.Commit()
-	return db, d, index, nil
+	return db, d, header.Index, nil
 }
 
 // snapshot implements raft.FSMSnapshot.

@@ -30,6 +30,10 @@ type identity struct {
 	Generation  uint64 `json:"generation"`
 	Invited     bool   `json:"invited,omitempty"` // joins an existing group and never bootstraps one
 	Recover     bool   `json:"recover,omitempty"` // the next start recovers a single-server group
+
+	// These are set when a leader lacks entries that this server has committed; see startOver.
+	KeepUpTo   uint64 `json:"keepUpTo,omitempty"`   // the next start keeps the state at this index, and clears the log
+	RejoinTerm uint64 `json:"rejoinTerm,omitempty"` // of that leader; a candidate without an entry of it gets no vote
 }
 
 const identityFile = "identity.json"

@@ -33,7 +33,8 @@ type ServerStatus struct {
 	Applied     uint64       `json:"applied"`   // index of the last applied entry
 	LastTerm    uint64       `json:"lastTerm"`  // term of the last log entry
 	LastIndex   uint64       `json:"lastIndex"`
-	Members     []ServerInfo `json:"members"` // its latest Raft configuration
+	Committed   uint64       `json:"committed"` // the highest index that it knows to be committed
+	Members     []ServerInfo `json:"members"`   // its latest Raft configuration
 	// WriteTime is the duration of its slowest write to disk of the last few seconds, which may be in progress.
 	WriteTime time.Duration `json:"writeTime,omitempty"`
 }
@@ -58,6 +59,7 @@ func (s *Store) Status() (ServerStatus, error) {
 		Applied:     s.raft.AppliedIndex(),
 		LastTerm:    term,
 		LastIndex:   s.raft.LastIndex(),
+		Committed:   s.disk.committed(),
 		Members:     members,
 		WriteTime:   s.disk.writes.recent(),
 	}, err
@@ -80,19 +82,24 @@ func (s ServerStatus) HasMember(name, incarnation string) bool {
 func (s *Store) PeerStatus(ctx context.Context, address string) (status ServerStatus, err error) {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	err = s.query(ctx, address, opStatus, &status)
+	err = s.query(ctx, address, opStatus, nil, &status)
 	return status, err
 }
 
-// query sends opStatus or opServers to the server at address, and decodes the response.
-func (s *Store) query(ctx context.Context, address string, op byte, into any) error {
+// query sends opStatus, opServers or opInquire to the server at address, and decodes the response.
+func (s *Store) query(ctx context.Context, address string, op byte, request, into any) error {
+	payload, err := json.Marshal(request)
+	if err != nil {
+		return err
+	}
+
 	type result struct {
 		response []byte
 		err      error
 	}
 	results := make(chan result, 1)
 	deliver := func(response []byte, err error) { results <- result{response, err} }
-	if err := s.clients.send(ctx, address, op, nil, deliver); err != nil {
+	if err := s.clients.send(ctx, address, op, payload, deliver); err != nil {
 		return fmt.Errorf("%s is unreachable", address)
 	}
 
@@ -207,6 +214,7 @@ func (s *Store) watchMembership(c *Config) {
 			excludedFor = 0
 		}
 		if reporter != "" && (certain || excludedFor >= c.JoinTimeout) {
+			s.keepIfLost(reporter)
 			s.exclude("it is missing from the Raft configuration of " + reporter)
 		}
 	}

@@ -40,6 +40,9 @@ type Config struct {
 	Servers        []Peer       // initial servers for bootstrap; must be identical on all of them
 	BootstrapVeto  string       // if set, the reason why this server must not bootstrap a group
 	GenerationFile string       // persists the latest group generation seen; empty for memory only
+	// EvidenceDir is where this host keeps what shows a revert of the store. It is created if missing, and must not be
+	// in Dir. If it is empty, a server whose entries were overwritten rejoins without a report.
+	EvidenceDir string
 	// DiscoverServers, if set, returns more server addresses, for example from gossip. They are queried while
 	// this server has no contact with a Raft leader.
 	DiscoverServers func() []string
@@ -124,6 +127,8 @@ func Open(c Config) (*Store, error) {
 	s.checkCluster = c.CheckCluster
 	s.streamed = newFSM(s.log)
 	s.addresses = s.otherVoters
+	s.dir = c.Dir
+	s.evidenceDir = c.EvidenceDir
 
 	keys, err := ParseSecretKeys(c.SecretKey)
 	if err != nil {
@@ -136,9 +141,11 @@ func Open(c Config) (*Store, error) {
 		return nil, err
 	}
 
+	s.loadEvidence()
 	s.transport.start()
 	s.start(s.trackLeadership, s.expediteElections, s.proposeBatches, s.deliverResults, s.announceCommits,
-		s.confirmReads, s.snapshotBySize, s.enforceRevocations, s.watchDisk,
+		s.confirmReads, s.snapshotBySize, s.enforceRevocations, s.watchDisk, s.screenRequests, s.tendEvidence,
+		s.yieldToNewerLog,
 		func() { s.bootstrap(&c) }, func() { s.watchMembership(&c) })
 	return s, nil
 }
@@ -201,16 +208,21 @@ func (s *Store) startRaft(c *Config) (err error) {
 	if err != nil {
 		return model.Errorf(model.CodeUnavailable, "cannot open the snapshot directory: %w", err)
 	}
+	s.snapshots = snapshots
 	if self.Recover {
-		if err := s.recover(c, rc, snapshots); err != nil {
-			return err
-		}
+		err = s.recover(c, rc, snapshots)
+	} else if self.KeepUpTo != 0 {
+		err = s.setLogAside()
+	}
+	if err != nil {
+		return err
 	}
 
 	wrapped := &snapshotStore{snapshots, s.disk}
 	if err := wrapped.loadPosition(); err != nil {
 		return model.Errorf(model.CodeUnavailable, "cannot list Raft snapshots: %w", err)
 	}
+	s.disk.loadCommitted()
 	cache, err := raft.NewLogCache(64, s.disk)
 	if err != nil {
 		return err
@@ -221,12 +233,12 @@ func (s *Store) startRaft(c *Config) (err error) {
 			err = model.Errorf(model.CodeUnavailable, "cannot start Raft: %v", p)
 		}
 	}()
-	retrying := &retryingTransport{NetworkTransport: s.net, ctx: s.ctx, writes: s.disk.writes}
+	retrying := &retryingTransport{NetworkTransport: s.net, ctx: s.ctx, disk: s.disk, screened: s.screened}
 	s.raft, err = raft.NewRaft(rc, s.fsm, cache, s.disk, wrapped, retrying)
 	if err != nil {
 		return model.Errorf(model.CodeUnavailable, "cannot start Raft: %w", err)
 	}
-	retrying.raft.Store(s.raft)
+	s.disk.raft.Store(s.raft)
 	s.disk.running.Store(true)
 	return nil
 }

@@ -64,6 +64,7 @@ func (r *recoveryFSM) Snapshot() (raft.FSMSnapshot, error) {
 
 	t := r.begin(state.index + recoveryGap)
 	t.at = time.Now()
+	t.dropPrefix(tenuresTable, "") // a new group begins, whose loss of changes is no revert
 	err := t.restore(&have, model.Event{
 		Severity: model.SeverityError, Kind: model.EventStoreRecovered,
 		Message: "The Raft group lost its quorum and was recovered from the state of one server",

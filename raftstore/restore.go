@@ -39,11 +39,12 @@ var agentTables = slices.DeleteFunc(slices.Clone(tables), func(t *table) bool {
 	return slices.Contains(serverOnlyTables, t)
 })
 
-// securityTables are not replaced by a restore, so that it cannot undo a revocation or erase the audit log. Of them,
-// only the certificates are saved: a restore adds their revocations to those that the store has.
+// securityTables are not replaced by a restore, so that it cannot undo a revocation or erase the audit log or the
+// evidence of a revert. Of them, only the certificates are saved: a restore adds their revocations to those that the
+// store has.
 var securityTables = []*table{
 	tokensTable, revokedTokensTable, auditEntriesTable, caTable, certificatesTable, keyringTable, sealedKeysTable,
-	secretKeyTable,
+	secretKeyTable, tenuresTable, revertsTable,
 }
 
 // savedTables are written by SaveSnapshot.
@@ -169,10 +170,11 @@ func (c restoreCommit) apply(t *tx) error {
 	})
 }
 
-// restore replaces all tables except securityTables with a snapshot, and records the event e.
+// restore replaces all tables except securityTables with a snapshot, and records the event e. The copy that an
+// agent has kept leaves the secrets as they are.
 func (t *tx) restore(from io.Reader, e model.Event) error {
 	var all []change
-	savedIndex, err := readSnapshot(from, unmarshalStrict, func(tb *table, row any) error {
+	header, err := readSnapshot(from, unmarshalStrict, func(tb *table, row any) error {
 		if slices.Contains(savedTables, tb) {
 			all = append(all, change{table: tb, after: row})
 		}
@@ -182,8 +184,10 @@ func (t *tx) restore(from io.Reader, e model.Event) error {
 		return err
 	}
 
+	savedIndex := header.Index
 	for _, tb := range tables {
-		if !slices.Contains(securityTables, tb) {
+		unsaved := header.Partial && tb != restoresTable && slices.Contains(serverOnlyTables, tb)
+		if !slices.Contains(securityTables, tb) && !unsaved {
 			t.dropPrefix(tb, "")
 		}
 	}

@@ -3,7 +3,6 @@ package raftstore
 import (
 	"context"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -20,16 +19,24 @@ const appendRetryDelay = 250 * time.Millisecond
 // findings/raft-replication-backoff.sh.
 type retryingTransport struct {
 	*raft.NetworkTransport
-	ctx    context.Context
-	writes *writeTimer
-	raft   atomic.Pointer[raft.Raft]
+	ctx      context.Context
+	disk     *disk
+	screened <-chan raft.RPC
 }
+
+// Consumer implements raft.Transport; see screenRequests.
+func (t *retryingTransport) Consumer() <-chan raft.RPC { return t.screened }
 
 // AppendEntries implements raft.Transport. Except for a heartbeat, it fails only if the request is no longer needed.
 func (t *retryingTransport) AppendEntries(
 	id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) error {
 	heartbeat := req.PrevLogEntry == 0 && len(req.Entries) == 0
+	if !heartbeat {
+		previous, _ := t.disk.idAt(req.PrevLogEntry) // unknown if it is the last one of a snapshot
+		req = withPrevious(req, previous)
+	}
+
 	for {
 		err := t.NetworkTransport.AppendEntries(id, target, req, resp)
 		if err == nil || heartbeat {
@@ -44,7 +51,7 @@ func (t *retryingTransport) AppendEntries(
 
 // replicates reports whether this server is the leader of term, and the given server a member.
 func (t *retryingTransport) replicates(id raft.ServerID, address raft.ServerAddress, term uint64) bool {
-	r := t.raft.Load()
+	r := t.disk.raft.Load()
 	return r != nil && r.State() == raft.Leader && r.CurrentTerm() == term &&
 		slices.ContainsFunc(r.GetConfiguration().Configuration().Servers, func(s raft.Server) bool {
 			return s.ID == id && s.Address == address

@@ -55,6 +55,13 @@ func (s *Store) handleRequest(f *framer, id uint64, op byte, payload []byte) {
 		return
 	}
 
+	var q inquiry
+	if op == opInquire && json.Unmarshal(payload, &q) == nil {
+		data, _ := json.Marshal(s.answer(q)) // cannot fail
+		f.put(id, opOK, data)
+		return
+	}
+
 	done := func(index uint64, err error) { s.respond(f, id, index, err) }
 	if op == opApply {
 		if err := s.authorizePeer(f.conn, payload); err != nil {
@@ -171,7 +178,7 @@ func (s *Store) fetchServers() ([]ServerInfo, error) {
 	defer cancel()
 	for _, address := range s.clients.preferred(s.addresses()) {
 		var all []ServerInfo
-		if s.query(ctx, address, opServers, &all) == nil {
+		if s.query(ctx, address, opServers, nil, &all) == nil {
 			return all, nil
 		}
 	}
@@ -253,10 +260,19 @@ func (s *Store) VerifyLeader(ctx context.Context) error {
 }
 
 // Linearize waits until State contains every change committed before the call. It fails after at most 15 s.
+//
+// The first call that succeeds has also recorded a revert, if the store lacks what this host had seen before.
 func (s *Store) Linearize(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
 	defer cancel()
 
+	if err := s.linearize(ctx); err != nil {
+		return err
+	}
+	return s.reportEvidence(ctx)
+}
+
+func (s *Store) linearize(ctx context.Context) error {
 	var index uint64
 	err := s.withLeader(ctx, func(leader string) (err error) {
 		index, err = s.callLeader(ctx, leader, opRead, nil)

@@ -25,7 +25,8 @@ const (
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 type snapshotHeader struct {
-	Index uint64 `json:"index"`
+	Index   uint64 `json:"index"`
+	Partial bool   `json:"partial,omitempty"` // the copy of an agent, without serverOnlyTables
 }
 
 // tagOf returns the 1-based number that identifies tb in snapshots and streams.
@@ -43,10 +44,14 @@ func tableOf(tag byte) (*table, error) {
 
 // writeSnapshot writes a snapshot of the given tables.
 func writeSnapshot(w io.Writer, s *State, include []*table) error {
+	return writeSnapshotWith(snapshotHeader{Index: s.index}, w, s, include)
+}
+
+func writeSnapshotWith(h snapshotHeader, w io.Writer, s *State, include []*table) error {
 	sum := crc32.New(castagnoli)
 	out := bufio.NewWriterSize(io.MultiWriter(w, sum), 64<<10)
 
-	header, err := json.Marshal(snapshotHeader{s.index})
+	header, err := json.Marshal(h)
 	if err != nil {
 		return err
 	}
@@ -105,30 +110,30 @@ func (r *crcReader) ReadByte() (byte, error) {
 	return b, err
 }
 
-// readSnapshot calls each for every row and returns the snapshot's index. The checksum is verified last, so
+// readSnapshot calls each for every row and returns the snapshot's header. The checksum is verified last, so
 // callers must discard the rows on error.
-func readSnapshot(from io.Reader, unmarshal unmarshalFunc, each func(*table, any) error) (uint64, error) {
+func readSnapshot(from io.Reader, unmarshal unmarshalFunc, each func(*table, any) error) (snapshotHeader, error) {
+	var header snapshotHeader
 	r := &crcReader{in: bufio.NewReaderSize(from, 64<<10)}
 	format := make([]byte, len(snapshotFormat))
 	if _, err := io.ReadFull(r, format); err != nil || string(format) != snapshotFormat {
-		return 0, model.Errorf(model.CodeInvalid, "not a pgctl snapshot, or unsupported format %q", format).
+		return header, model.Errorf(model.CodeInvalid, "not a pgctl snapshot, or unsupported format %q", format).
 			WithHint(otherFormatHint)
 	}
 
 	line, err := readLine(r)
 	if err != nil {
-		return 0, corruptSnapshotError(err)
+		return header, corruptSnapshotError(err)
 	}
-	var header snapshotHeader
 	if err := json.Unmarshal(line, &header); err != nil {
-		return 0, corruptSnapshotError(err)
+		return header, corruptSnapshotError(err)
 	}
 
 	count, err := readRows(r, unmarshal, each)
 	if err != nil {
-		return 0, corruptSnapshotError(err)
+		return header, corruptSnapshotError(err)
 	}
-	return header.Index, readTrailer(r, count)
+	return header, readTrailer(r, count)
 }
 
 // rowBatchSize is large enough to amortize the cost of a goroutine.

@@ -237,9 +237,9 @@ func (c outgoingConn) Write(p []byte) (int, error) {
 func (t *retryingTransport) SetHeartbeatHandler(handle func(raft.RPC)) {
 	t.NetworkTransport.SetHeartbeatHandler(func(rpc raft.RPC) {
 		request, ok := rpc.Command.(*raft.AppendEntriesRequest)
-		r := t.raft.Load()
+		r := t.disk.raft.Load()
 		writesTerm := ok && r != nil && (request.Term > r.CurrentTerm() || r.State() != raft.Follower)
-		if writesTerm && t.writes.pending() >= stallTimeout {
+		if writesTerm && t.disk.writes.pending() >= stallTimeout {
 			rpc.Respond(&raft.AppendEntriesResponse{}, errStalled)
 			return
 		}

@@ -17,6 +17,7 @@ type State struct {
 	db        *memdb.MemDB // only for try; it may have later changes than txn
 	byHost    hostIndex
 	index     uint64
+	digest    uint64          // of the entry at index; see entryID
 	next      <-chan struct{} // closed by supersede when a newer state is published
 	supersede func()
 	replaced  <-chan struct{} // closed when a snapshot replaces the database

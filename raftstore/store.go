@@ -34,7 +34,18 @@ type Store struct {
 	excluded      chan error
 	dead          chan struct{} // closed when Raft was stopped by a failure
 
+	// Evidence of a revert; see kept.go.
+	evidenceDir string
+	evidence    []evidence    // not reported yet; guarded by reporting
+	reporting   chan struct{} // full during reportEvidence
+	reported    chan struct{} // closed when nothing is left to report
+
 	// Servers only.
+	dir          string
+	snapshots    raft.SnapshotStore
+	screened     chan raft.RPC // see screenRequests
+	yieldsUpTo   atomic.Uint64 // see yieldToNewerLog
+	overwritten  atomic.Bool   // see startOver
 	raft         *raft.Raft
 	net          *raft.NetworkTransport
 	transport    *transport
@@ -65,6 +76,7 @@ type Store struct {
 	currentAt       atomic.Int64 // when the state was last known to be current, in ns since started; 0: never
 	started         time.Time
 	awaitingRestore atomic.Bool
+	received        atomic.Pointer[receipt] // the latest; only on an agent
 }
 
 func newStore(name string, t *tls.Config, log *slog.Logger, generations *generationStore) *Store {
@@ -76,6 +88,9 @@ func newStore(name string, t *tls.Config, log *slog.Logger, generations *generat
 		failed:    make(chan error, 1),
 		excluded:  make(chan error, 1),
 		dead:      make(chan struct{}),
+		reporting: make(chan struct{}, 1),
+		reported:  make(chan struct{}),
+		screened:  make(chan raft.RPC),
 		rumors:    make(chan struct{}, 1),
 		changes:   make(chan struct{}, 1),
 		waiting:   make(chan *pendingUnit, 4096),
@@ -127,8 +142,8 @@ func (s *Store) shutdown() error {
 	return errors.Join(errs...)
 }
 
-// Failed returns a channel that receives a fatal error, such as a disk failure, an entry from a newer version
-// or ErrGroupReplaced. Raft is being stopped at that point, and the daemon must not continue to use the
+// Failed returns a channel that receives a fatal error, such as a disk failure, an entry from a newer version,
+// ErrGroupReplaced or ErrReverted. Raft is being stopped at that point, and the daemon must not continue to use the
 // store.
 func (s *Store) Failed() <-chan error { return s.failed }
 

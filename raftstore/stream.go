@@ -18,11 +18,13 @@ import (
 // payload. The agent sends its index; the server responds with a snapshot or the missing changes and then
 // keeps streaming.
 const (
-	frameResume   = 'H' // index of the agent's state; 0: none
+	frameResume   = 'H' // index of the agent's state (0: none), and any receipt as JSON
 	frameSnapshot = 'S' // a part of a snapshot
 	frameEnd      = 'E' // the snapshot is complete
 	frameChange   = 'C' // the changes of one entry
 	frameAge      = 'K' // the agent has caught up; payload: the server's Age in nanoseconds
+	frameReceipt  = 'R' // the receipt for the state that the agent now has, as JSON
+	frameReverted = 'V' // the servers have lost the state that the agent has; the stream ends
 	// frameResumeServer is frameResume from a server whose disk has stalled. It also gets serverOnlyTables.
 	frameResumeServer = 'M'
 
@@ -84,22 +86,33 @@ func (s *Store) serveStream(conn net.Conn) {
 		close(gone)
 	})
 
-	if have > s.State().index {
-		have, err = s.resumeIndex(have)
-		if err != nil {
-			return // the agent will try another server
-		}
-	}
-
 	w := &streamWriter{conn, bufio.NewWriterSize(conn, 64<<10)}
+	have, err = s.resumeIndex(have, Receipt(payload[n:]).decode())
+	if errors.Is(err, ErrReverted) {
+		_ = errors.Join(w.frame(frameReverted, nil), w.out.Flush()) // the agent would ask again
+	}
+	if err == nil { // otherwise it will try another server
+		s.stream(w, have, toServer, gone)
+	}
+}
+
+// stream sends the changes after index have, until the connection fails or gone is closed.
+func (s *Store) stream(w *streamWriter, have uint64, toServer bool, gone <-chan struct{}) {
+	var err error
+	receipted := uint64(0)
 	ticker := time.NewTicker(ageInterval)
 	defer ticker.Stop()
-	for sendAge := true; s.mayStream(conn, toServer); {
+	for sendAge := true; s.mayStream(w.conn, toServer); {
 		state := s.fsm.current.Load()
 		age := s.Age()
 		have, err = s.sendSince(w, state, have, toServer)
 		if err != nil {
 			return
+		}
+		if have == state.index && have != receipted && !toServer {
+			receipted = have
+			text, _ := json.Marshal(s.receiptFor(state)) // cannot fail
+			_ = w.frame(frameReceipt, text)              // Flush reports the error
 		}
 		if sendAge && have <= state.index {
 			err = w.frame(frameAge, binary.AppendUvarint(nil, uint64(age)))
@@ -132,19 +145,27 @@ func (s *Store) mayStream(conn net.Conn, toServer bool) bool {
 	return s.leads() || !s.streaming.Load()
 }
 
-// resumeIndex handles an agent whose index is ahead of this server's. If it is still ahead after Linearize,
-// its state comes from a previous Raft group, and resumeIndex returns 0 to force a snapshot.
-func (s *Store) resumeIndex(have uint64) (uint64, error) {
+// resumeIndex returns the index after which an agent needs the changes. If the agent has something that this server
+// lacks even after a linearizable read, it fails with ErrReverted, or for a previous Raft group returns 0 to force a
+// snapshot.
+func (s *Store) resumeIndex(have uint64, theirs receipt) (uint64, error) {
+	fits := func() bool { return have <= s.State().index && (theirs.Group == 0 || s.judge(theirs) == included) }
+	if fits() {
+		return have, nil
+	}
+
 	ctx, cancel := context.WithTimeout(s.ctx, streamReadTimeout/2)
 	defer cancel()
-	if err := s.Linearize(ctx); err != nil {
+	if err := s.linearize(ctx); err != nil {
 		return have, err
 	}
 
-	switch index := s.State().index; {
-	case index == 0:
+	switch {
+	case s.State().index == 0:
 		return have, errors.New("the store is still empty")
-	case have > index:
+	case theirs.Group != 0 && s.judge(theirs) == missing:
+		return have, ErrReverted
+	case !fits():
 		return 0, nil
 	}
 	return have, nil

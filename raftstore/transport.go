@@ -28,7 +28,7 @@ const (
 	// provenProtocol is forwardProtocol, preceded by the listener's proof that it is a server.
 	provenProtocol = 'P'
 
-	protocolVersion  = 6
+	protocolVersion  = 7
 	handshakeTimeout = 5 * time.Second
 	dialTimeout      = 2 * time.Second
 	userTimeout      = 3 * time.Second // TCP_USER_TIMEOUT

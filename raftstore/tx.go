@@ -71,6 +71,7 @@ var tables = []*table{
 	caTable, certificatesTable, keyringTable, sealedKeysTable, virtualIPPoolsTable, reservationsTable, namedSecretsTable,
 	teamsTable, postgresTeamsTable, gitSyncsTable, rolloutsTable, operationsTable, seriesTable,
 	safeguardsTable, revokedTokensTable, secretKeyTable, webhooksTable, disksTable, repositoriesTable,
+	tenuresTable, revertsTable,
 }
 
 func newDB() *memdb.MemDB {

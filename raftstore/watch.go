@@ -23,6 +23,7 @@ const (
 	GitTopic      Topic = "git"      // a git source or its status
 	KeyringTopic  Topic = "keyring"  // gossip keys
 	WebhooksTopic Topic = "webhooks" // UpdateWebhook was applied
+	RevertsTopic  Topic = "reverts"  // a revert of the store was recorded or dismissed
 	KitTopic      Topic = "kit"      // SetKit was applied
 
 	CertificatesTopic Topic = "certificates" // a certificate was revoked

@@ -30,7 +30,7 @@ var rules = []rule{
 			"raftstore/operations.go", "raftstore/volumes.go", "node/features/volumes/size.go",
 			"raftstore/upgrade.go", "node/features/upgrades/decide.go", "raftstore/unarchived.go",
 			"raftstore/migration.go", "raftstore/follower.go", "node/features/migrations/decide.go",
-			"raftstore/unsafecommits.go",
+			"raftstore/unsafecommits.go", "raftstore/lineage.go", "raftstore/reverts.go", "raftstore/lostchanges.go",
 			"raftstore/webhooks.go", "raftstore/repositories.go", "node/features/webhooks/message.go",
 			"node/features/autovacuum/decide.go", "node/features/disks/forecast.go", "node/features/disks/warnings.go",
 			"node/features/advice/decide.go", "node/features/advice/indexes.go", "node/features/advice/vacuum.go",

@@ -41,7 +41,7 @@ import (
 )
 
 // errRestart ends a run of the daemon that is to be followed by another: the host is becoming a server, is recovering
-// the Raft group, or has found that the group was replaced.
+// the Raft group, or has found that the group was replaced or went back in time.
 var errRestart = errors.New("daemon restart requested")
 
 // Run runs the daemon until ctx is canceled, in which case it returns nil, or until a fatal error occurs.
@@ -194,7 +194,7 @@ func (d *daemon) serve(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
 	case err := <-d.store.Failed():
-		if errors.Is(err, raftstore.ErrGroupReplaced) {
+		if errors.Is(err, raftstore.ErrGroupReplaced) || errors.Is(err, raftstore.ErrReverted) {
 			err = errRestart
 		}
 		cancel(fmt.Errorf("the store failed: %w", err))

@@ -208,6 +208,7 @@ func (d *daemon) openStore() (*raftstore.Store, error) {
 		return raftstore.Follow(raftstore.FollowConfig{
 			Name:           cfg.Name,
 			GenerationFile: cfg.GenerationFile(),
+			EvidenceDir:    cfg.StoreEvidenceDir(),
 			Addresses:      d.locator.RaftAddresses,
 			TLS:            d.verifier.StoreTLS(),
 			VerifyPeer:     d.verifier.VerifyStorePeer,
@@ -237,6 +238,7 @@ func (d *daemon) openStore() (*raftstore.Store, error) {
 		BootstrapVeto:   d.locator.BootstrapVeto(),
 		SecretKey:       string(secretKey),
 		GenerationFile:  cfg.GenerationFile(),
+		EvidenceDir:     cfg.StoreEvidenceDir(),
 		DiscoverServers: d.locator.RaftAddresses,
 		HostOf:          pki.HostOf,
 		CheckCluster:    manifest.Validate,

@@ -200,9 +200,9 @@ func confirmedByMembers(v View, primary *Member) bool {
 		c.Version == rule.Version && rule.Acks > 0 && streaming >= rule.Acks
 }
 
-// highestEpoch returns the highest epoch that any member has acted on or promised.
+// highestEpoch returns the highest epoch that any member has acted on or promised, or that a reverted store has lost.
 func highestEpoch(v View) model.Epoch {
-	highest := model.Epoch(0)
+	highest := v.Leadership.ReservedEpoch
 	for _, m := range v.Members {
 		if !m.hasReport() {
 			continue // the report may even be from a deleted cluster of the same name
@@ -257,7 +257,7 @@ func refuse(r *Request, format string, args ...any) *model.Error {
 }
 
 func nextVersion(l *model.Leadership) uint64 {
-	version := l.Rule.Version
+	version := max(l.Rule.Version, l.ReservedRuleVersion)
 	for _, rule := range []*model.SyncRule{l.NextRule, l.Joint} {
 		if rule != nil {
 			version = max(version, rule.Version)

@@ -66,6 +66,9 @@ func (c *Daemon) RuntimeDir() string {
 // RaftDir returns the directory of the Raft log and snapshots.
 func (c *Daemon) RaftDir() string { return filepath.Join(c.DataDir, "raft") }
 
+// StoreEvidenceDir returns the directory that shows a revert of the store, and keeps the states that were lost in one.
+func (c *Daemon) StoreEvidenceDir() string { return filepath.Join(c.DataDir, "store-evidence") }
+
 // GenerationFile returns the path of the file that records the latest known generation of the Raft group.
 func (c *Daemon) GenerationFile() string { return filepath.Join(c.DataDir, "generation") }
 
