@@ -21,6 +21,9 @@ func (c *controller) assign(
 			return c.node.Proposer.SetInstances(ctx, cluster.Name, put, nil, nil)
 		}
 	}
+	if cluster.Deleted != nil && cluster.Revision <= state.RevertedAt() {
+		return nil // a lost change may have undeleted it
+	}
 	if cluster.Deleted != nil {
 		return c.expire(cluster, c.awaitsWAL(&cluster, &l, instances))
 	}

@@ -57,6 +57,8 @@ func (p fakeState) Host(name string) (model.Host, bool) {
 
 func (fakeState) SettingValue(string) string { return "" }
 
+func (fakeState) RevertedAt() uint64 { return 0 }
+
 func (fakeState) TeamLimits(string) model.TeamLimits { return model.TeamLimits{} }
 
 func (p fakeState) Maintenance() model.Maintenance { return p.maintenance }

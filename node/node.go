@@ -42,6 +42,8 @@ type State interface {
 	Operations(cluster string) []model.Operation
 	// Rooms returns what each host has and what is reserved of it. It reads every instance.
 	Rooms(pending ...model.Cluster) map[string]placement.Room
+	// RevertedAt returns the index at which the store was found to be reverted, or 0 once an operator has dismissed that.
+	RevertedAt() uint64
 	// Index returns the Raft log index of the snapshot.
 	Index() uint64
 }

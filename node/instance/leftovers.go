@@ -28,8 +28,8 @@ type Leftover struct {
 }
 
 // Leftovers returns what this host keeps of a cluster beside the data that is assigned to it, without what the janitor
-// is deleting anyway. For the empty name, it returns the remains of released instances. It fails if a disk cannot be
-// searched.
+// is deleting anyway. For the empty name, it returns the remains of released instances, and the data of clusters
+// that the store does not know. It fails if a disk cannot be searched.
 func (j *Janitor) Leftovers(cluster string) (all []Leftover, err error) {
 	paths, err := j.Deps.Disks.findStateFiles("*")
 	state := j.Store.State() // after the search, since a directory is assigned before it is created
@@ -41,6 +41,11 @@ func (j *Janitor) Leftovers(cluster string) (all []Leftover, err error) {
 		case !ok:
 		case released && cluster == "" && !userfs.Own.Exists(filepath.Join(dir, "pgdata")):
 			all = append(all, Leftover{Kind: api.LeftoverReleased, Path: dir, Instance: local.Instance})
+		case !released && cluster == "" && isUnknown(state, dir, local):
+			all = append(all, Leftover{
+				Kind: api.LeftoverUnknown, Path: dir, Instance: local.Instance, Incarnation: local.Incarnation,
+				Refusal: reasonInUse(dir, local),
+			})
 		case !released && model.BaseName(local.Cluster) == cluster:
 			all = append(all, j.leftoversIn(state, dir, local)...)
 		}
@@ -109,11 +114,9 @@ func (j *Janitor) keptWAL(dir string, local ha.Local) (all []Leftover) {
 func reasonNotToDelete(state *raftstore.State, c *model.Cluster, dir string, local ha.Local) string {
 	l, _ := state.Leadership(c.Name)
 	hadSystem := func(g model.Generation) bool { return g.Leadership.SystemID == local.SystemID }
-	switch {
-	case isRunning(dir):
-		return "PostgreSQL is running in it"
-	case !hasOwnData(dir, local):
-		return "it holds a data directory that pgctl did not create"
+	switch inUse := reasonInUse(dir, local); {
+	case inUse != "":
+		return inUse
 	case hasOutbox(dir):
 		return "it has WAL that is not archived yet"
 	case c.WasReplaced(local.Incarnation), local.SystemID == "":
@@ -122,6 +125,17 @@ func reasonNotToDelete(state *raftstore.State, c *model.Cluster, dir string, loc
 		return reasonToKeep(local, l)
 	case !slices.ContainsFunc(c.Status.Replaced, hadSystem):
 		return "its system identifier is unknown, so it may belong to an earlier cluster of this name"
+	}
+	return ""
+}
+
+// reasonInUse returns who else may need dir, or "".
+func reasonInUse(dir string, local ha.Local) string {
+	switch {
+	case isRunning(dir):
+		return "PostgreSQL is running in it"
+	case !hasOwnData(dir, local):
+		return "it holds a data directory that pgctl did not create"
 	}
 	return ""
 }

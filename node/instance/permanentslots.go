@@ -25,7 +25,9 @@ const permanentSlotsFile = "permanent-slots"
 // created on the primary, and logicalSlots copies them.
 type permanentSlots struct {
 	env
+	reverted func() bool // see Deps.Reverted
 
+	held      bool   // no slot was dropped, because a lost change may have declared it
 	revision  uint64 // of the cluster when all slots last existed
 	epoch     model.Epoch
 	checkedAt time.Duration
@@ -37,7 +39,8 @@ func (r *permanentSlots) Reconcile(ctx context.Context, task node.Task) error {
 	observed := &task.View.Postgres
 	declared := task.Cluster.Spec.Slots
 	settled := l.Phase == model.Steady && observed.Primary == (l.Primary == r.self.Incarnation)
-	unchanged := r.revision == task.Cluster.Revision && r.epoch == l.Epoch
+	held := r.reverted != nil && r.reverted()
+	unchanged := r.revision == task.Cluster.Revision && r.epoch == l.Epoch && r.held == held
 	closedPrimary := observed.Primary && !observed.Open
 	recheckDue := len(declared) > 0 && r.now()-r.checkedAt >= slotInterval
 	upToDate := unchanged && !recheckDue
@@ -45,6 +48,8 @@ func (r *permanentSlots) Reconcile(ctx context.Context, task node.Task) error {
 		return nil
 	}
 
+	r.held = held
+	r.revision = 0
 	path := filepath.Join(r.pg.Dir(), permanentSlotsFile)
 	text, err := userfs.Own.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -86,7 +91,9 @@ func (r *permanentSlots) apply(
 		if _, ok := declared[name]; ok {
 			continue
 		}
-		if cause := slots.Drop(ctx, name); cause != nil {
+		if r.held {
+			kept = append(kept, name)
+		} else if cause := slots.Drop(ctx, name); cause != nil {
 			failed(name, cause)
 			kept = append(kept, name)
 		} else if observed.Primary {

@@ -31,7 +31,7 @@ type Janitor struct {
 
 // PurgeController returns the host controller that deletes the data of clusters that the store marks as purged,
 // including retired incarnations. Apart from discarded incarnations, it never deletes other data, even of clusters that
-// the store does not know. The store must have caught up: stale state could show a restored cluster as purged.
+// the store does not know, and none that a reverted store has wanted later. The store must have caught up: stale state could show a restored cluster as purged.
 func (j *Janitor) PurgeController() service.Controller {
 	return service.Controller{
 		Name:      "remove-purged",
@@ -49,6 +49,12 @@ func (j *Janitor) removePurged(ctx context.Context, _ service.Key) (time.Duratio
 	var failed error
 	for _, path := range paths {
 		dir := filepath.Dir(path)
+		if local, ok := readLocal(dir); ok {
+			if err := j.renewReceipt(ctx, dir, local); err != nil { // a full disk has its own event
+				j.Deps.Log.Debug("failed to renew the receipt of an incarnation; will retry", "dir", dir, "error", err)
+			}
+		}
+
 		local, ok := purgeable(j.Store.State(), dir) // reread the store: it may be restored during a long removal
 		if !ok || ctx.Err() != nil {
 			continue
@@ -78,7 +84,7 @@ func purgeable(state *raftstore.State, dir string) (local ha.Local, ok bool) {
 	purged := state.IsPurged(local.Cluster, local.SystemID, local.Incarnation)
 	discardedAndArchived := isDiscarded(state, dir, local) && !hasOutbox(dir)
 	unwanted := purged || discardedAndArchived || isAbandonedBuild(state, dir, local)
-	if !unwanted {
+	if !unwanted || outlivesStore(state, dir) {
 		return local, false
 	}
 

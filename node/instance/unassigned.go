@@ -57,6 +57,11 @@ func (j *Janitor) stopUnassignedOnce(ctx context.Context, reported map[string]st
 				reported[dir] = err.Error()
 				j.eventf(model.SeverityError, model.EventArchiveGap, local, "%v", err)
 			}
+			if isUnknown(j.Store.State(), dir, local) && reported[dir] == "" {
+				reported[dir] = "unknown"
+				j.eventf(model.SeverityError, model.EventInstanceUnassigned, local,
+					"the store does not know cluster %s; the data of %s is kept in %s", local.Cluster, local.Instance, dir)
+			}
 			continue
 		}
 
@@ -75,6 +80,15 @@ func (j *Janitor) stopUnassignedOnce(ctx context.Context, reported map[string]st
 				local.Instance, local.Incarnation, reason)
 		}
 	}
+}
+
+// isUnknown reports whether dir has data of a cluster that the store neither has nor allows to be deleted.
+func isUnknown(state *raftstore.State, dir string, local ha.Local) bool {
+	if _, known := state.Cluster(model.BaseName(local.Cluster)); known || local.SystemID == "" {
+		return false
+	}
+	_, purged := purgeable(state, dir)
+	return !purged
 }
 
 // checkUnassigned reports whether an incarnation's instance is not assigned to host. A non-empty reason means

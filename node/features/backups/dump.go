@@ -40,7 +40,12 @@ func (t *attempt) dump(
 	}
 	defer stop()
 
-	retention := cmp.Or(t.cluster.Spec.LogicalBackup.Retention, dumpRetention.Get(t.Store.State().SettingValue))
+	state := t.Store.State()
+	retention := cmp.Or(t.cluster.Spec.LogicalBackup.Retention, dumpRetention.Get(state.SettingValue))
+	if state.RevertedAt() != 0 { // a lost change may have extended it
+		retention = ""
+	}
+
 	return t.runChild(ctx, pg, repository.Dump{
 		Location:  at,
 		Instance:  t.instance.Name,

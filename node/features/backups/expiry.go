@@ -97,7 +97,7 @@ func (a *Agent) expireSeries(ctx context.Context, state *raftstore.State, e mode
 	switch {
 	case e.Expiry == nil && !expired && !stillWritten:
 		return a.readBackEarlier(ctx, state, e)
-	case stillWritten, !settled, checkUnused(state, e) != nil:
+	case stillWritten, !settled, checkUnused(state, e) != nil, state.RevertedAt() != 0:
 		return heldInterval, nil
 	case e.Expiry == nil:
 		_, err := a.Store.Apply(ctx, raftstore.UpdateSeries{Entry: next})

@@ -461,6 +461,10 @@ func (t *attempt) create(
 	}
 
 	state := t.Store.State()
+	if state.RevertedAt() != 0 { // a lost change may have extended the retention
+		return result, nil
+	}
+
 	stored, _ = state.Cluster(t.cluster.Name)
 	latest := currentSeries(state, &stored, stored.Repository(t.repository.Name))
 	expire := repository.Expire{

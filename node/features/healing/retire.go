@@ -34,6 +34,10 @@ func (h Healer) Retirer() service.Controller {
 // need: it has all its instances, none is damaged, and its WAL is archived.
 func (h Healer) age(ctx context.Context, by time.Duration) error {
 	v := h.view()
+	if v.State.RevertedAt() != 0 {
+		return nil
+	}
+
 	for _, p := range v.State.Retired() {
 		c, _ := v.State.Cluster(p.Cluster)
 		_, damaged := model.LastDamaged(slices.Collect(v.State.Instances(p.Cluster)))

@@ -94,7 +94,7 @@ func (v *inventory) planDirectory(d directory) (p plan) {
 	p.Directories = []api.LeftoverDir{d.public()}
 	p.Effect = "whatever exists only there is gone for good"
 	p.Refusal = d.Refusal
-	if d.Incarnation != "" || d.Kind == api.LeftoverOrphanedWAL {
+	if (d.Incarnation != "" && d.Kind != api.LeftoverUnknown) || d.Kind == api.LeftoverOrphanedWAL {
 		p.Refusal = cmp.Or(d.Refusal, v.doubt(), v.copying(d.Instance))
 	}
 
@@ -111,6 +111,8 @@ func (v *inventory) planDirectory(d directory) (p plan) {
 		p.Description = "the data of " + d.Instance + " from before a restore or upgrade"
 	case api.LeftoverReleased:
 		p.Description = "the logs of " + d.Instance + " from before its release"
+	case api.LeftoverUnknown:
+		p.Description = "the data of " + d.Instance + ", whose cluster the store does not know"
 	case api.LeftoverRaft:
 		p.Description = "the Raft data from the time when " + d.Host + " was a server"
 	}

@@ -34,6 +34,7 @@ const (
 type version struct {
 	revision uint64
 	epoch    model.Epoch
+	held     bool // nothing is dropped, because a change that the store has lost may have declared it
 }
 
 type reconciler struct {
@@ -55,7 +56,7 @@ func (r *reconciler) Reconcile(ctx context.Context, task node.Task) error {
 	state := r.Store.State()
 	c, exists := state.Cluster(r.self.Cluster)
 	primary := l.Primary == r.self.Incarnation
-	current := version{c.Revision, l.Epoch}
+	current := version{c.Revision, l.Epoch, state.RevertedAt() != 0}
 	if !exists || c.Deleted != nil || l.Phase != model.Steady || observed.Primary != primary || !observed.Open {
 		r.reports.Delete(r.self.Incarnation)
 		r.due = 0
@@ -68,7 +69,7 @@ func (r *reconciler) Reconcile(ctx context.Context, task node.Task) error {
 
 	r.due = clock.SinceBoot() + checkInterval
 	var err error
-	if primary {
+	if primary && !current.held {
 		err = r.dropOrphans(ctx, state, &c)
 	}
 	if r.cleaned == current && len(c.Spec.Publications)+len(c.Spec.Subscriptions) == 0 {
@@ -87,6 +88,11 @@ func (r *reconciler) Reconcile(ctx context.Context, task node.Task) error {
 	if listErr != nil { // PostgreSQL is stopping or unwell, which the agent reports
 		r.reports.Delete(r.self.Incarnation)
 		return err
+	}
+
+	if current.held {
+		existing = slices.DeleteFunc(existing, func(e pubsub.Existing) bool { return !isDeclared(&c, e) })
+		databases = nil
 	}
 
 	var reports []model.PubSubReport
