@@ -230,6 +230,16 @@ func (c *Client) Recover(ctx context.Context, server string, lost []string) (api
 	return c.post(ctx, "/servers/"+escapeSegment(server)+"/recover", api.RecoverRequest{Lost: lost})
 }
 
+// StoreReverts returns what the store has lost because the Raft servers went back in time.
+func (c *Client) StoreReverts(ctx context.Context) (api.StoreReverts, error) {
+	return get[api.StoreReverts](ctx, c, "/store-reverts", nil)
+}
+
+// DismissStoreReverts gives those changes up. The hosts delete their copies of the state.
+func (c *Client) DismissStoreReverts(ctx context.Context) (api.ChangeResult, error) {
+	return call[api.ChangeResult](ctx, c, request{method: http.MethodDelete, path: "/store-reverts"})
+}
+
 // Events returns events with an index greater than after. An empty name selects all clusters.
 func (c *Client) Events(ctx context.Context, name string, after uint64) (api.Events, error) {
 	return get[api.Events](ctx, c, "/events", eventQuery(name, after))

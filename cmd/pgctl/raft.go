@@ -13,12 +13,14 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 )
 
 func raftGroup() *command {
-	return group("raft", "list the Raft servers, save or restore a snapshot, or recover from a lost quorum",
-		raftListCommand(), raftSaveCommand(), raftRestoreCommand(), raftRecoverCommand())
+	return group("raft", "list the Raft servers, save or restore a snapshot, or recover from a lost quorum or a revert",
+		raftListCommand(), raftSaveCommand(), raftRestoreCommand(), raftRecoverCommand(), raftLostCommand(),
+		raftDismissCommand())
 }
 
 func raftListCommand() *command {
@@ -70,6 +72,61 @@ func raftRecoverCommand() *command {
 		},
 		Prints: []any{api.ChangeResult{}},
 	}, recoverServers)
+}
+
+func raftLostCommand() *command {
+	return clientCommand(&command{
+		Name: "lost", Usage: "list the changes that were lost when the Raft servers went back in time",
+		Description: withExamples(
+			"Shows what each host had seen, and where it keeps its copy of that state.",
+			"pgctl system raft lost"),
+		Prints: []any{api.StoreReverts{}},
+	}, showAction((*client.Client).StoreReverts, (*session).showStoreReverts))
+}
+
+func raftDismissCommand() *command {
+	return clientCommand(&command{
+		Name: "dismiss", Usage: "give up the lost changes, and end the problem store-reverted",
+		Description: withExamples(
+			"The hosts delete their copies of the state. Deleted clusters are purged and backups expire\n"+
+				"again, by the manifests that the store has now. Data of clusters that it does not know stays.",
+			"pgctl system raft dismiss"),
+		Effect: disrupts,
+		Prints: []any{api.ChangeResult{}},
+	}, dismissStoreReverts)
+}
+
+func (s *session) showStoreReverts(out api.StoreReverts) error {
+	return s.print(out, func(w io.Writer) {
+		if len(out.Reverts) == 0 {
+			fmt.Fprintln(w, "the store has no lost changes")
+		}
+
+		for _, r := range out.Reverts {
+			kept := "has no copy of the state"
+			if r.Path != "" {
+				kept = "keeps the state in " + untrusted.Line(r.Path)
+			}
+			if r.Path != "" && r.Partial {
+				kept += ", without secrets"
+			}
+
+			fmt.Fprintf(w, "%s %s\n", r.Host, kept)
+			for _, change := range r.Changes {
+				fmt.Fprintf(w, "  %s\n", untrusted.Line(change))
+			}
+			if r.Omitted > 0 {
+				fmt.Fprintf(w, "  and %d more\n", r.Omitted)
+			}
+		}
+	})
+}
+
+func dismissStoreReverts(ctx context.Context, s *session, _ []string) error {
+	return s.carryOut(ctx, change{
+		effect: "delete the copies of the changes that the store has lost",
+		send:   s.api.DismissStoreReverts,
+	})
 }
 
 func saveSnapshot(ctx context.Context, s *session, args []string) error {

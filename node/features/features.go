@@ -45,6 +45,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/repositories"
 	"github.com/pgctl/pgctl/node/features/scrub"
 	"github.com/pgctl/pgctl/node/features/slots"
+	"github.com/pgctl/pgctl/node/features/storereverts"
 	"github.com/pgctl/pgctl/node/features/subscriptions"
 	"github.com/pgctl/pgctl/node/features/teams"
 	"github.com/pgctl/pgctl/node/features/tokens"
@@ -148,6 +149,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 		pprof.New(env),
 		scrub.New(env),
 		slots.New(env),
+		storereverts.New(env),
 		tokens.New(env),
 		ui.New(),
 		vip.New(env),

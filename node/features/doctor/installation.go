@@ -16,14 +16,15 @@ import (
 
 // view is the input of the checks, which do no I/O.
 type view struct {
-	now        time.Time
-	hosts      []model.Host
-	responsive map[string]bool // by host
-	servers    []voters.Host   // that vote
-	hasLeader  bool            // of Raft
-	evacuated  string          // see placement.EvacuatedDataCenter
-	clusters   []cluster
-	lowDisks   []api.Problem
+	now          time.Time
+	hosts        []model.Host
+	responsive   map[string]bool // by host
+	servers      []voters.Host   // that vote
+	hasLeader    bool            // of Raft
+	evacuated    string          // see placement.EvacuatedDataCenter
+	clusters     []cluster
+	lowDisks     []api.Problem
+	storeReverts []api.Problem
 	// diskFaults has the stalled and failed disks, by host.
 	diskFaults map[string]model.DiskFaults
 	// failingWebhooks has the last error of each webhook that keeps failing, by owner.
@@ -71,6 +72,9 @@ func (v *view) review() api.Checkup {
 			Name: "evacuation", Message: "primaries avoid data center " + v.evacuated,
 			Fix: "when it is fit again, run pgctl host rebalance --end-evacuation",
 		})
+	}
+	for _, p := range v.storeReverts {
+		out.Checks = append(out.Checks, api.Check{Name: string(p.Code), Message: p.Message + ": " + p.Reason, Fix: p.Hint})
 	}
 	for _, p := range v.lowDisks {
 		out.Checks = append(out.Checks, api.Check{Name: "disk-space", Message: p.Message + ": " + p.Reason, Fix: p.Hint})

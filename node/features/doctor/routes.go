@@ -16,6 +16,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/defaults"
 	"github.com/pgctl/pgctl/node/features/disks"
 	"github.com/pgctl/pgctl/node/features/kits"
+	"github.com/pgctl/pgctl/node/features/storereverts"
 	"github.com/pgctl/pgctl/node/features/webhooks"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/secrets"
@@ -59,6 +60,7 @@ func (d Deps) serve(w http.ResponseWriter, _ *http.Request, from server.View) er
 		responsive:      map[string]bool{},
 		diskFaults:      map[string]model.DiskFaults{},
 		lowDisks:        disks.HostProblems(state),
+		storeReverts:    storereverts.Problems(state),
 		repository:      backups.DefaultRepository(state),
 		defaults:        defaults.Offered(state.SettingValue),
 		freeAddresses:   defaults.FreeAddresses(state),
