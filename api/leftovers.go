@@ -36,6 +36,6 @@ const (
 	LeftoverRemoved       LeftoverKind = "removed"       // the data of an instance that has left its host
 	LeftoverReplaced      LeftoverKind = "replaced"      // the data from before a restore in place or an upgrade
 	LeftoverReleased      LeftoverKind = "released"      // the logs of an instance that pgctl has released
-	LeftoverUnknown       LeftoverKind = "unknown"       // the data of a cluster that a restored or reverted store does not know
+	LeftoverUnknown       LeftoverKind = "unknown"       // the data of a cluster that the store does not know
 	LeftoverRaft          LeftoverKind = "raft"          // the Raft data of a former server
 )

@@ -107,7 +107,7 @@ func (c *Cluster) WasReplaced(incarnation Incarnation) bool {
 func (c *Cluster) FirstEpoch() Epoch {
 	var last Epoch
 	for _, g := range c.Status.Replaced {
-		last = max(last, g.Leadership.Epoch)
+		last = max(last, g.Leadership.Epoch, g.Leadership.ReservedEpoch)
 	}
 	return last + 1
 }

@@ -215,6 +215,7 @@ type testFSM struct {
 	t     testing.TB
 	index uint64
 	at    time.Time // of the next unit
+	run   uint64    // if set, it stamps the entries
 }
 
 func newTestFSM(t testing.TB) *testFSM {
@@ -231,8 +232,12 @@ func (m *testFSM) do(cmds ...Command) error {
 		return err
 	}
 	m.index++
-	entry := encodeEntry([]*pendingUnit{{unit: unit}})
-	return m.Apply(&raft.Log{Index: m.index, Data: entry}).([]error)[0]
+	entry := &raft.Log{Index: m.index, Data: encodeEntry([]*pendingUnit{{unit: unit}})}
+	if m.run != 0 {
+		entry.AppendedAt = m.at
+		entry.Extensions = stamp{run: m.run}.encode()
+	}
+	return m.Apply(entry).([]error)[0]
 }
 
 func (m *testFSM) must(cmds ...Command) {

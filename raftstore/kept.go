@@ -20,8 +20,8 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-// The evidence directory has the receipt for the latest state of this daemon, and each state that the servers were found
-// to lack: as a snapshot, and as a receipt of the same name.
+// The evidence directory has the receipt for the latest state of this daemon, and each state that the servers were
+// found to lack: as a snapshot, and as a receipt of the same name.
 const (
 	latestReceiptFile = "latest.json"
 	keptPrefix        = "lost-"
@@ -166,9 +166,10 @@ func (s *Store) keptStates() (bases []string) {
 type evidence struct {
 	receipt receipt
 	base    string // path of the kept state, without a suffix; empty if there is only the receipt
+	unit    []byte // the report; a large state takes longer to compare than one attempt may last
 }
 
-// loadEvidence reads the evidence directory. Nothing on the way from a start to a failover then waits for the disk.
+// loadEvidence reads the evidence directory, for reportEvidence.
 func (s *Store) loadEvidence() {
 	if s.evidenceDir == "" {
 		close(s.reported)
@@ -176,7 +177,7 @@ func (s *Store) loadEvidence() {
 	}
 
 	for _, base := range s.keptStates() {
-		s.evidence = append(s.evidence, evidence{readReceipt(base + receiptSuffix), base})
+		s.evidence = append(s.evidence, evidence{receipt: readReceipt(base + receiptSuffix), base: base})
 	}
 	s.evidence = append(s.evidence, evidence{receipt: readReceipt(filepath.Join(s.evidenceDir, latestReceiptFile))})
 }
@@ -197,7 +198,7 @@ func (s *Store) reportEvidence(ctx context.Context) error {
 	}
 
 	for len(s.evidence) > 0 {
-		if err := s.report(ctx, s.evidence[0]); err != nil {
+		if err := s.report(ctx, &s.evidence[0]); err != nil {
 			return err
 		}
 		s.evidence = s.evidence[1:]
@@ -208,7 +209,7 @@ func (s *Store) reportEvidence(ctx context.Context) error {
 
 // report records a revert if e proves one that the store does not know. It fails with CodeUnavailable if it should be
 // repeated, and only logs other errors.
-func (s *Store) report(ctx context.Context, e evidence) error {
+func (s *Store) report(ctx context.Context, e *evidence) error {
 	err := s.tryReport(ctx, e)
 	if err != nil && model.CodeOf(err) != model.CodeUnavailable {
 		s.log.Warn("failed to report changes that the Raft servers may have lost", "err", err)
@@ -217,7 +218,7 @@ func (s *Store) report(ctx context.Context, e evidence) error {
 	return err
 }
 
-func (s *Store) tryReport(ctx context.Context, e evidence) error {
+func (s *Store) tryReport(ctx context.Context, e *evidence) (err error) {
 	state := s.State()
 	verdict := s.judge(e.receipt)
 	switch {
@@ -229,22 +230,14 @@ func (s *Store) tryReport(ctx context.Context, e evidence) error {
 		return removeKept(e.base)
 	}
 
-	command := recordRevert{Receipt: e.receipt, Revert: model.StoreRevert{Host: s.name, Partial: s.raft == nil}}
-	if e.base != "" {
-		kept, err := readKept(e.base + snapshotSuffix)
+	if e.unit == nil {
+		e.unit, err = encodeUnit(time.Now(), []Command{s.newReport(e, state)})
 		if err != nil {
-			s.log.Error("failed to read a kept state", "path", e.base+snapshotSuffix, "err", err)
-		} else {
-			command.Revert.Path = e.base + snapshotSuffix
-			command.describe(kept, state)
+			return err
 		}
 	}
 
-	unit, err := encodeUnit(time.Now(), []Command{command})
-	if err != nil {
-		return err
-	}
-	_, err = s.commit(ctx, unit)
+	_, err = s.commit(ctx, e.unit)
 	if model.CodeOf(err) == model.CodeConflict { // the server that this agent had asked was the one out of step
 		return removeKept(e.base)
 	}
@@ -252,6 +245,23 @@ func (s *Store) tryReport(ctx context.Context, e evidence) error {
 		return err
 	}
 	return s.linearize(ctx)
+}
+
+func (s *Store) newReport(e *evidence, current *State) recordRevert {
+	report := recordRevert{Receipt: e.receipt, Revert: model.StoreRevert{Host: s.name, Partial: s.raft == nil}}
+	if e.base == "" {
+		return report
+	}
+
+	kept, err := readKept(e.base + snapshotSuffix)
+	if err != nil {
+		s.log.Error("failed to read a kept state", "path", e.base+snapshotSuffix, "err", err)
+		return report
+	}
+
+	report.Revert.Path = e.base + snapshotSuffix
+	report.describe(kept, current, s.SecretKeys().IDs())
+	return report
 }
 
 func readKept(path string) (*State, error) {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -16,12 +17,12 @@ type comparison struct {
 	report        *recordRevert
 }
 
-// describe fills in what c says about the changes that only kept has.
-func (c *recordRevert) describe(kept, current *State) {
+// describe fills in what c says about the changes that only kept has. keys are the IDs of this host's secret keys.
+func (c *recordRevert) describe(kept, current *State, keys []string) {
 	v := comparison{kept, current, forkIndex(kept, current), c}
 	v.compareTokens()
 	v.compareCertificates()
-	v.compareKeys()
+	v.compareKeys(keys)
 	v.compareHosts()
 	v.compareClusters()
 	v.compareSettings()
@@ -37,7 +38,7 @@ func (v *comparison) add(format string, args ...any) {
 		return
 	}
 
-	text := fmt.Sprintf(format, args...)
+	text := untrusted.Line(fmt.Sprintf(format, args...))
 	r.Changes = append(r.Changes, strings.ToValidUTF8(text[:min(len(text), maxLostChangeText)], ""))
 }
 
@@ -45,6 +46,7 @@ func (v *comparison) add(format string, args ...any) {
 const (
 	revokedAgain = "it is revoked again"
 	validAgain   = "it is VALID again"
+	unverified   = "it is VALID again, unless a server has revoked it again"
 )
 
 func (v *comparison) compareTokens() {
@@ -53,7 +55,7 @@ func (v *comparison) compareTokens() {
 			continue
 		}
 
-		outcome := validAgain
+		outcome := unverified
 		if !v.report.Revert.Partial {
 			outcome = revokedAgain
 			v.report.Tokens = append(v.report.Tokens, token.Hash)
@@ -75,11 +77,16 @@ func (v *comparison) compareCertificates() {
 			continue
 		}
 
-		outcome := validAgain
-		if !v.report.Revert.Partial && !v.mayNeedCertificate(c.Host) {
-			outcome = revokedAgain
+		outcome := revokedAgain
+		switch {
+		case v.mayNeedCertificate(c.Host):
+			outcome = validAgain
+		case v.report.Revert.Partial:
+			outcome = unverified
+		default:
 			v.report.Certificates = append(v.report.Certificates, c.Fingerprint)
 		}
+
 		if c.Host == "" {
 			v.add("certificate %s was revoked (%s)", c.Fingerprint, outcome)
 		} else {
@@ -96,13 +103,23 @@ func (v *comparison) mayNeedCertificate(host string) bool {
 	return registered && (remained || record.Server || len(v.current.byHost[host]) > 0)
 }
 
-func (v *comparison) compareKeys() {
+func (v *comparison) compareKeys(held []string) {
 	if v.kept.Changed(KeyringTopic) > v.fork && v.kept.Keyring().Step > 0 && !v.same(keyringTable, "gossip") {
-		v.add("the gossip key was rotated")
+		v.add("the gossip key was rotated (the earlier one is VALID again)")
 	}
-	if get[SetSecretKey](v.kept.txn, secretKeyTable, "current") != nil && !v.same(secretKeyTable, "current") {
+
+	// A key that this host lacks is one from after the revert. The other servers fetch the lost one from this host.
+	lost := v.kept.SecretKeyID()
+	current := v.current.SecretKeyID()
+	switch {
+	case lost == "" || lost == current || v.kept.Changed(KeyringTopic) <= v.fork:
+	case slices.Contains(held, lost) && (current == "" || slices.Contains(held, current)):
+		v.report.SecretKey = lost
+		v.add("the secret key was rotated (the new one is in use again)")
+	default:
 		v.add("the secret key was rotated")
 	}
+
 	if _, has := v.kept.CA(); has && !v.same(caTable, "hosts") {
 		v.add("the CA of the hosts was replaced")
 	}
@@ -148,7 +165,7 @@ func (v *comparison) compareClusters() {
 		now, _ := v.current.Cluster(c.Name)
 		switch {
 		case c.ID != now.ID && c.Revision > v.fork:
-			v.add("cluster %s was created; any data of it remains on %s", c.Name, hostsOf(v.kept, c.Name))
+			v.add("cluster %s was created (any data of it is kept on %s)", c.Name, hostsOf(v.kept, c.Name))
 		case c.ID == now.ID && v.kept.Changed(ClusterTopic(c.Name)) > v.fork:
 			v.compareCluster(&c, &now)
 			v.compareLeadership(c.Name)
@@ -242,7 +259,9 @@ func (v *comparison) compareInstances(cluster string) {
 func (v *comparison) compareSettings() {
 	compareRows(v, settingsTable, func(s *Setting) (string, uint64) { return "setting " + s.Key, s.Revision })
 
-	compareRows(v, postgresTeamsTable, func(t *model.PostgresTeam) (string, uint64) { return "PostgresTeam " + t.Name, 0 })
+	compareRows(v, postgresTeamsTable, func(t *model.PostgresTeam) (string, uint64) {
+		return "PostgresTeam " + t.Name, 0
+	})
 	compareRows(v, teamsTable, func(t *model.Team) (string, uint64) { return "the member list of team " + t.ID, 0 })
 	compareRows(v, virtualIPPoolsTable, func(p *model.VirtualIPPool) (string, uint64) {
 		return "virtual IP pool " + p.Name, 0

@@ -13,7 +13,7 @@ import (
 )
 
 // hashicorp/raft trusts a leader to have every committed entry, and lets one that has gone back in time overwrite them.
-// This file screens its requests first. See "A reverted store" in DESIGN.md, and findings/raft-reverted-majority.sh.
+// This file screens its requests first. See "A reverted store" in DESIGN.md.
 
 const (
 	// inquiryTimeout is how long a request waits for the answer to an inquiry.
@@ -66,10 +66,12 @@ func (s *Store) has(q inquiry) bool {
 // inquire asks the server at address whether it has the entries up to committed.
 func (s *Store) inquire(address string, committed uint64) (response inquiryResponse, err error) {
 	q := inquiry{Entry: s.disk.currentID(committed), Command: s.fsm.current.Load().lastCommand()}
-	for index := committed; index > max(q.Command.Index, s.disk.snapshotIndex()); index-- { // not applied yet
+	applied := max(q.Command.Index, s.disk.snapshotIndex())
+	for index := committed; index > applied; index-- {
 		var entry raft.Log
 		if s.disk.GetLog(index, &entry) == nil && entry.Type == raft.LogCommand {
 			q.Command = idOf(&entry)
+			break
 		}
 	}
 
@@ -137,7 +139,8 @@ func (s *Store) screen(request any) (response any, err error) {
 	case *raft.InstallSnapshotRequest:
 		return nil, s.compareWithLeader(raftAddress(req.RPCHeader), req.Term)
 	case *raft.RequestPreVoteRequest:
-		if req.LastLogIndex < s.yieldsUpTo.Load() || !s.mayVoteFor(raftAddress(req.RPCHeader), req.LastLogTerm) {
+		isBehind := req.LastLogIndex < s.yieldsUpTo.Load()
+		if isBehind || !s.mayVoteFor(raftAddress(req.RPCHeader), req.LastLogTerm) {
 			return &raft.RequestPreVoteResponse{Term: s.raft.CurrentTerm()}, nil
 		}
 	case *raft.RequestVoteRequest:
@@ -201,7 +204,7 @@ func (s *Store) compareWithLeader(address string, term uint64) error {
 }
 
 // mayVoteFor keeps a server that returns with the lost changes from overwriting what the others have committed since,
-// although its last entry may have a higher term. An ordinary candidate is asked only by a server that has missed a term.
+// although its last entry may have a higher term. Otherwise only a server that has missed a term asks the candidate.
 func (s *Store) mayVoteFor(address string, lastTerm uint64) bool {
 	if lastTerm < s.dialer.group.self.RejoinTerm {
 		return false

@@ -48,8 +48,8 @@ func (s *Store) latestReceipt() receipt {
 	return receipt{}
 }
 
-// A Receipt names a state of the store. Saved beside data, it tells later whether the store has gone back to before that
-// state. It is JSON, and holds no secret. A malformed or empty one names no state.
+// A Receipt names a state of the store. Saved beside data, it tells later whether the store has gone back to before
+// that state. It is JSON, and holds no secret. A malformed or empty one names no state.
 type Receipt []byte
 
 func (r Receipt) decode() (decoded receipt) {
@@ -68,8 +68,8 @@ func (s *Store) Receipt() Receipt {
 	return text
 }
 
-// Lacks reports whether s is of the same Raft group as the state that r names, but does not include it. If s is current,
-// the store was reverted.
+// Lacks reports whether s is of the same Raft group as the state that r names, but does not include it. If s is
+// current, the store was reverted.
 func (s *State) Lacks(r Receipt) bool {
 	decoded := r.decode()
 	return decoded.Group != 0 && decoded.Group == lastTenure(s.txn).Group && !s.includes(decoded.Command)
@@ -84,7 +84,7 @@ func (s *Store) ReportLoss(ctx context.Context, r Receipt) error {
 	if err := s.Linearize(ctx); err != nil {
 		return err
 	}
-	return s.report(ctx, evidence{receipt: r.decode()})
+	return s.report(ctx, &evidence{receipt: r.decode()})
 }
 
 // A verdict says how the local state relates to a receipt.

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"filippo.io/age"
 	"github.com/hashicorp/raft"
 
 	"github.com/pgctl/pgctl/internal/eventually"
@@ -170,14 +171,16 @@ func (g *revertible) wantReported(witness int) model.StoreRevert {
 		"certificate " + operatorCert + " was revoked (it is revoked again)",
 		"certificate " + renewedCert + " of host db-1 was revoked (it is VALID again)",
 		"cluster bank reached epoch 2",
-		"cluster shop was created; any data of it remains on no host",
+		"cluster shop was created (any data of it is kept on no host)",
 	}
-	changes := slices.DeleteFunc(slices.Clone(reverts[0].Changes), func(c string) bool { return c == "setting filler was set" })
+	isFiller := func(change string) bool { return change == "setting filler was set" }
+	changes := slices.DeleteFunc(slices.Clone(reverts[0].Changes), isFiller)
 	if !slices.Equal(changes, want) {
 		g.t.Errorf("lost changes: %q", changes)
 	}
 
-	if _, valid := state.TokenOf(secretOfToken[:]); valid || !state.IsRevoked(operatorCert) || state.IsRevoked(renewedCert) {
+	_, valid := state.TokenOf(secretOfToken[:])
+	if valid || !state.IsRevoked(operatorCert) || state.IsRevoked(renewedCert) {
 		g.t.Errorf("the token is valid: %v; revoked certificates: %v", valid, state.Revocations())
 	}
 	l, _ := state.Leadership("bank")
@@ -299,6 +302,9 @@ func TestServerThatKeptRunningIsOverwritten(t *testing.T) {
 	g.revert(others...)
 	g.startAll(others...)
 	apply(t, g.stores[g.leader()], putCluster("since"))
+	if g.stores[others[0]].mayVoteFor(g.configs[witness].Listen, 1000) {
+		t.Error("with a later term, it could overwrite what the others have committed since")
+	}
 	g.stores[witness].setResigned(false)
 	g.stores[witness].overwritten.Store(false)
 
@@ -318,6 +324,93 @@ func TestServerThatKeptRunningIsOverwritten(t *testing.T) {
 	g.commit(DismissReverts{UpTo: state.RevertedAt()})
 	eventually.True(t, "the copy is deleted", func() bool { return len(g.stores[witness].keptStates()) == 0 })
 	g.wantNoRevert()
+}
+
+// The majority has forgotten that the witness has joined, so it never sends it an entry.
+func TestServerThatJoinedInLostChanges(t *testing.T) {
+	g := newRevertible(t, nil)
+	joining := g.configs[0]
+	joining.Name = "agent"
+	joining.Dir = t.TempDir()
+	joining.EvidenceDir = filepath.Join(t.TempDir(), "evidence")
+	joining.Listen = "127.0.0.4:0"
+	joining.TLS = g.ca.config(t, joining.Name, time.Now().Add(time.Hour))
+	joining.JoinTimeout = 2 * time.Second
+	incarnation, err := PrepareJoin(joining.Dir, "")
+	must(t, err)
+	joining.Servers = nil
+
+	leader := g.stores[g.leader()]
+	witness, err := Open(joining)
+	must(t, err)
+	defer witness.Close()
+	member := ServerInfo{Name: joining.Name, Incarnation: incarnation, Address: witness.address}
+	must(t, leader.AddServer(t.Context(), member))
+	g.makeChanges()
+	catchUp(t, witness)
+
+	g.stopAll()
+	witness.reportedLeader.Store(&ServerInfo{})
+	witness.setResigned(true) // so that it does not win the election
+	g.revert(0, 1, 2)
+	g.startAll(0, 1, 2)
+	g.commit(putCluster("since"))
+	eventually.True(t, "it is excluded", func() bool { return len(witness.excluded) > 0 })
+	must(t, witness.Close())
+
+	g.followWithEvidence(joining.EvidenceDir)
+	if reverts := g.agreedState().Reverts(); len(reverts) != 1 || reverts[0].Path == "" {
+		t.Errorf("reverts: %+v", reverts)
+	}
+}
+
+func TestLostChangesAreNamed(t *testing.T) {
+	both := []Command{
+		putCluster("back"), DeleteCluster{Name: "back"}, putCluster("gone"), putCluster("same"), putCluster("tuned"),
+		PutHost{model.Host{Name: "old"}}, RecordCertificate{Host: "old", Fingerprint: renewedCert},
+		PutNamedSecret{Secret: NamedSecret{Owner: "acme", Name: "s3", Keys: []string{"k"}, Ciphertext: []byte("a")}},
+	}
+	kept := newTestFSM(t)
+	current := newTestFSM(t)
+	for _, m := range []*testFSM{kept, current} {
+		m.run = 1
+		m.must(both...)
+	}
+
+	key, err := age.GenerateX25519Identity()
+	must(t, err)
+	tuned := putCluster("tuned")
+	tuned.Cluster.Spec.Instances = 2
+	kept.must(UndeleteCluster{Name: "back"}, DeleteCluster{Name: "gone"}, PurgeCluster{Name: "gone"}, tuned,
+		RemoveHost{Name: "old"}, DeleteNamedSecret{Owner: "acme", Name: "s3"}, SetSecretKey{key.Recipient().String()},
+		PutPostgresTeam{Team: model.PostgresTeam{Name: "dba"}})
+
+	// None of this was lost.
+	current.run = 2
+	current.must(putCluster("since"), DeleteCluster{Name: "same"}, PutSetting{Key: "k", Value: "v"},
+		PutHost{model.Host{Name: "old", Boot: "again"}}, PutHost{model.Host{Name: "new"}})
+
+	var report recordRevert
+	report.describe(kept.state(), current.state(), SecretKeys{key}.IDs())
+	want := []string{
+		"certificate " + renewedCert + " of host old was revoked (it is revoked again)",
+		"the secret key was rotated (the new one is in use again)",
+		"host old was removed",
+		"cluster gone was deleted and purged",
+		"cluster back was undeleted",
+		"the manifest of cluster tuned was changed",
+		"PostgresTeam dba was set",
+		"secret s3 of team acme was deleted",
+	}
+	if !slices.Equal(report.Revert.Changes, want) {
+		t.Errorf("got %q", report.Revert.Changes)
+	}
+
+	report.Revert.Host = "s1"
+	current.must(report)
+	if state := current.state(); state.SecretKeyID() != key.Recipient().String() || !state.IsRevoked(renewedCert) {
+		t.Error("the revocations were not repeated")
+	}
 }
 
 func TestServerThatKeptRunningWinsTheElection(t *testing.T) {
@@ -394,7 +487,7 @@ func TestAgentShowsThatAllServersWereReverted(t *testing.T) {
 
 	state := g.agreedState()
 	reverts := state.Reverts()
-	if len(reverts) != 1 || !slices.Contains(reverts[0].Changes, "token ci was revoked (it is VALID again)") {
+	if len(reverts) != 1 || !slices.Contains(reverts[0].Changes, "token ci was revoked ("+unverified+")") {
 		t.Fatalf("reverts: %+v", reverts)
 	}
 	if l, _ := state.Leadership("bank"); l.Phase != model.Unknown {

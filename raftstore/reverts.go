@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"unicode"
 
 	"github.com/pgctl/pgctl/model"
 )
@@ -81,14 +82,23 @@ type recordRevert struct {
 	// These are revoked again.
 	Tokens       [][]byte `json:"tokens,omitempty"`       // hashes
 	Certificates []string `json:"certificates,omitempty"` // fingerprints
+	SecretKey    string   `json:"secretKey,omitempty"`    // ID of the key that has replaced the others
 }
 
 func (c recordRevert) check() error {
-	tooLong := func(text string) bool { return len(text) > maxLostChangeText }
-	if len(c.Revert.Changes) > maxLostChanges || slices.ContainsFunc(c.Revert.Changes, tooLong) || tooLong(c.Revert.Path) {
-		return model.Invalid("revert", "is too long")
+	isMalformed := func(text string) bool {
+		return len(text) > maxLostChangeText || strings.ContainsFunc(text, unicode.IsControl)
+	}
+	r := &c.Revert
+	if len(r.Changes) > maxLostChanges || slices.ContainsFunc(r.Changes, isMalformed) || isMalformed(r.Path) {
+		return model.Invalid("revert", "is too long, or has control characters")
 	}
 
+	if c.SecretKey != "" {
+		if err := (SetSecretKey{c.SecretKey}).check(); err != nil {
+			return err
+		}
+	}
 	for _, fingerprint := range c.Certificates {
 		if err := checkFingerprint(fingerprint); err != nil {
 			return err
@@ -104,7 +114,7 @@ func (c recordRevert) allowedFor(state *State, host string) bool {
 	others := slices.DeleteFunc(state.Reverts(), func(r model.StoreRevert) bool { return r.Host != host })
 
 	return c.Revert.Host == host && c.Revert.Partial && len(others) < maxRevertsOfAgent &&
-		len(c.Tokens)+len(c.Certificates) == 0 && !slices.ContainsFunc(c.Used, foreign)
+		len(c.Tokens)+len(c.Certificates)+len(c.SecretKey) == 0 && !slices.ContainsFunc(c.Used, foreign)
 }
 
 func (s *State) hasInstanceOn(cluster, host string) bool {
@@ -146,8 +156,8 @@ func (c recordRevert) apply(t *tx) error {
 
 	return RecordEvents{[]model.Event{{ // all teams see it, so it names no change
 		Severity: model.SeverityError, Kind: model.EventRevertStore, Host: row.Host,
-		Message: fmt.Sprintf("The Raft servers went back in time, and have lost changes that %s had seen (up to index %d); "+
-			"pgctl status names them", row.Host, row.Command.Index),
+		Message: fmt.Sprintf("The Raft servers went back in time, and have lost changes that %s had seen "+
+			"(up to index %d); pgctl status names them", row.Host, row.Command.Index),
 	}}}.apply(t)
 }
 
@@ -191,7 +201,11 @@ func (c recordRevert) revokeAgain(t *tx) error {
 			return err
 		}
 	}
-	return nil
+
+	if c.SecretKey == "" {
+		return nil
+	}
+	return SetSecretKey{c.SecretKey}.apply(t)
 }
 
 // DismissReverts ends the reverts that were recorded up to an index. The hosts then delete their copies of the state,
@@ -222,6 +236,7 @@ func (c DismissReverts) apply(t *tx) error {
 	for _, topic := range []Topic{RevertsTopic, ClustersTopic, HistoryTopic} { // the last two wake the deletions
 		t.touch(topic)
 	}
+	names := strings.Join(slices.Compact(hosts), ", ")
 	return Eventf("", model.SeverityInfo, model.EventRevertDismissed,
-		"an operator has dismissed the lost changes that %.200s had seen", strings.Join(slices.Compact(hosts), ", ")).apply(t)
+		"an operator has dismissed the lost changes that %.200s had seen", names).apply(t)
 }

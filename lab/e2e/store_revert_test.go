@@ -74,7 +74,6 @@ func TestRevertedServersReportLostChanges(t *testing.T) {
 		out, _ := runCLI("", command) // both fail because of the problem
 		wantOutput(t, out, "went back in time", "token ci was revoked (it is revoked again)", "cluster late was created",
 			"pgctl system raft restore "+report.Path)
-		t.Log(out)
 	}
 	wantOutput(t, mustFail(t, "", "list", "--token-file", token), "token")
 	waitForEventKind(t, model.EventInstanceUnassigned, "the store does not know cluster late")
@@ -90,13 +89,13 @@ func TestRevertedServersReportLostChanges(t *testing.T) {
 		t.Errorf("shop is in epoch %d, although it had reached %d", epoch, lostEpoch)
 	}
 
-	t.Log(mustRun(t, "system", "raft", "lost"))
+	wantOutput(t, mustRun(t, "system", "raft", "lost"), witness+" keeps the state in "+report.Path)
 	mustRun(t, "system", "raft", "dismiss", "--yes")
 	mustRun(t, "status")
 	eventually(t, "the copy is deleted", func() (bool, string) { return countFiles(t, report.Path) == 0, report.Path })
 }
 
-// recoverAfterRestore waits until a cluster has left the unknown phase, and names its primary if that takes an operator.
+// recoverAfterRestore waits until a cluster has left the unknown phase, and names its primary if necessary.
 func recoverAfterRestore(t *testing.T, cluster string) {
 	t.Helper()
 	eventually(t, cluster+" has a primary", func() (bool, string) {

@@ -31,7 +31,8 @@ type Janitor struct {
 
 // PurgeController returns the host controller that deletes the data of clusters that the store marks as purged,
 // including retired incarnations. Apart from discarded incarnations, it never deletes other data, even of clusters that
-// the store does not know, and none that a reverted store has wanted later. The store must have caught up: stale state could show a restored cluster as purged.
+// the store does not know, and none that a reverted store has wanted later. The store must have caught up:
+// stale state could show a restored cluster as purged.
 func (j *Janitor) PurgeController() service.Controller {
 	return service.Controller{
 		Name:      "remove-purged",

@@ -10,8 +10,8 @@ import (
 	"github.com/pgctl/pgctl/system/userfs"
 )
 
-// receiptFile, in the directory of an incarnation, names a state of the store in which its data was wanted. It is on the
-// disk of the data, so it also outlasts a revert of everything else.
+// receiptFile, in the directory of an incarnation, names a state of the store in which its data was wanted. It is on
+// the disk of the data, so it also outlasts a revert of everything else.
 const receiptFile = "store-receipt.json"
 
 // readReceipt returns nil if dir has no receipt.
@@ -20,8 +20,8 @@ func readReceipt(dir string) raftstore.Receipt {
 	return text
 }
 
-// outlivesStore reports whether the data in dir was wanted in a state that the store has lost. What the store says about
-// deleting it may then have been withdrawn.
+// outlivesStore reports whether the data in dir was wanted in a state that the store has lost. What the store says
+// about deleting it may then have been withdrawn.
 func outlivesStore(state *raftstore.State, dir string) bool { return state.Lacks(readReceipt(dir)) }
 
 // renewReceipt reports the loss of the state that the receipt in dir names. It then replaces that receipt, or one from

@@ -61,6 +61,7 @@ func (h handlers) dismiss(w http.ResponseWriter, r *http.Request) error {
 	if last == 0 {
 		return server.WriteUnchanged(w, r, view, "the store has no lost changes")
 	}
-	return server.CommitChange(w, r, h.store, "the lost changes are dismissed; the hosts delete their copies of the state",
-		raftstore.DismissReverts{UpTo: last})
+
+	const message = "the lost changes are dismissed; the hosts delete their copies of the state"
+	return server.CommitChange(w, r, h.store, message, raftstore.DismissReverts{UpTo: last})
 }

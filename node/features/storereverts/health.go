@@ -16,6 +16,8 @@ var problems health.Catalog
 var codeStoreReverted = problems.Declare("store-reverted",
 	"The Raft servers went back in time, and have lost changes that a host had seen.")
 
+const dismissal = "; then run pgctl system raft dismiss, until which no cluster is purged and no backup expires"
+
 // maxNamed is how many lost changes the problem names.
 const maxNamed = 20
 
@@ -43,7 +45,7 @@ func problemOf(reverts []model.StoreRevert) api.Problem {
 			strings.Join(slices.Compact(hosts), ", ") + " had seen",
 		Reason:        describeLoss(best),
 		Host:          best.Host,
-		Hint:          remedy(best) + "; then run pgctl system raft dismiss. Until then, no cluster is purged and no backup expires",
+		Hint:          remedy(best) + dismissal,
 		Runbook:       problems.Runbook(codeStoreReverted),
 		Concern:       api.ConcernOther,
 		NeedsOperator: true,
