@@ -193,6 +193,10 @@ type Leadership struct {
 	// ReservedTimeline is the highest timeline seen on an instance or in a repository without having been allocated, or
 	// zero. Such IDs come from promotions outside pgctl, or from another copy of the cluster, and are never allocated.
 	ReservedTimeline Timeline `json:"reservedTimeline,omitempty"`
+	// ReservedEpoch and ReservedRuleVersion are the highest that changes have used which a reverted store has lost, or
+	// zero. Their timelines count towards ReservedTimeline.
+	ReservedEpoch       Epoch  `json:"reservedEpoch,omitempty"`
+	ReservedRuleVersion uint64 `json:"reservedRuleVersion,omitempty"`
 
 	// ColdStart is empty in the phases steady and unknown.
 	ColdStart ColdStart `json:"coldStart,omitempty"`

@@ -31,7 +31,8 @@ type Janitor struct {
 
 // PurgeController returns the host controller that deletes the data of clusters that the store marks as purged,
 // including retired incarnations. Apart from discarded incarnations, it never deletes other data, even of clusters that
-// the store does not know. The store must have caught up: stale state could show a restored cluster as purged.
+// the store does not know, and none that a reverted store has wanted later. The store must have caught up:
+// stale state could show a restored cluster as purged.
 func (j *Janitor) PurgeController() service.Controller {
 	return service.Controller{
 		Name:      "remove-purged",
@@ -49,16 +50,33 @@ func (j *Janitor) removePurged(ctx context.Context, _ service.Key) (time.Duratio
 	var failed error
 	for _, path := range paths {
 		dir := filepath.Dir(path)
+		if local, ok := readLocal(dir); ok {
+			if err := j.renewReceipt(ctx, dir, local); err != nil { // a full disk has its own event
+				j.Deps.Log.Debug("failed to renew the receipt of an incarnation; will retry", "dir", dir, "error", err)
+			}
+		}
+
 		local, ok := purgeable(j.Store.State(), dir) // reread the store: it may be restored during a long removal
 		if !ok || ctx.Err() != nil {
 			continue
 		}
 
 		what := "the data of purged cluster "
-		if _, exists := j.Store.State().Cluster(local.Cluster); exists {
+		cluster, exists := j.Store.State().Cluster(local.Cluster)
+		if exists {
 			what = "discarded data of "
 		}
-		if err := j.removeDir(ctx, dir, local); err != nil {
+
+		remove := j.removeDir
+		if explainsFailedUpgrade(&cluster, dir) {
+			if hasOnlyLog(dir) {
+				continue
+			}
+			remove = j.removeAllButLog
+			what = "all but the log of the " + what
+		}
+
+		if err := remove(ctx, dir, local); err != nil {
 			failed = errors.Join(failed, fmt.Errorf("remove %s: %w", dir, err))
 			continue
 		}
@@ -78,7 +96,7 @@ func purgeable(state *raftstore.State, dir string) (local ha.Local, ok bool) {
 	purged := state.IsPurged(local.Cluster, local.SystemID, local.Incarnation)
 	discardedAndArchived := isDiscarded(state, dir, local) && !hasOutbox(dir)
 	unwanted := purged || discardedAndArchived || isAbandonedBuild(state, dir, local)
-	if !unwanted {
+	if !unwanted || outlivesStore(state, dir) {
 		return local, false
 	}
 
@@ -120,6 +138,22 @@ func hasOwnData(dir string, local ha.Local) bool {
 // removeDir kills an incarnation's processes and deletes its tablespaces, WAL and directory. It renames pgdata first
 // and deletes the state file last, so that an interrupted removal is resumed.
 func (j *Janitor) removeDir(ctx context.Context, dir string, local ha.Local) error {
+	if err := j.removeAllButLog(ctx, dir, local); err != nil {
+		return err
+	}
+	if err := removeAll(ctx, filepath.Join(dir, logDir)); err != nil {
+		return err
+	}
+
+	if err := userfs.Own.RemoveAll(dir); err != nil {
+		return err
+	}
+	j.Deps.Disks.RemoveIfEmpty(filepath.Dir(dir))
+	return nil
+}
+
+// removeAllButLog is like removeDir, but leaves dir with the logs and the state file.
+func (j *Janitor) removeAllButLog(ctx context.Context, dir string, local ha.Local) error {
 	data := filepath.Join(dir, "pgdata")
 	trash := filepath.Join(dir, "purged")
 	if err := (process.Local{}).KillAll(ctx, data); err != nil {
@@ -159,16 +193,12 @@ func (j *Janitor) removeDir(ctx context.Context, dir string, local ha.Local) err
 		return err
 	}
 	for _, e := range entries {
-		if e.Name() != localFile {
+		if e.Name() != localFile && e.Name() != logDir {
 			if err := removeAll(ctx, filepath.Join(dir, e.Name())); err != nil {
 				return err
 			}
 		}
 	}
-	if err := userfs.Own.RemoveAll(dir); err != nil {
-		return err
-	}
-	j.Deps.Disks.RemoveIfEmpty(filepath.Dir(dir))
 	return nil
 }
 
