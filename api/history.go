@@ -30,6 +30,9 @@ type BackupSeries struct {
 // Describe says what has ended the series, and what will become of it.
 func (s BackupSeries) Describe() string {
 	text := "before " + s.EndedBy.Describe()
+	if s.EndedBy == model.EndedBySetAside {
+		text = "set aside as " + s.UID
+	}
 	if s.EndedBy == "" {
 		text = "current"
 		if s.RepositoryName == model.SecondRepository {
@@ -48,6 +51,11 @@ func (s BackupSeries) Describe() string {
 		return text + "; kept until " + s.KeptUntil.Format(time.DateOnly)
 	}
 	return text
+}
+
+// CloneSeriesCommand returns the command that restores a series of a cluster to its end, as a new cluster.
+func CloneSeriesCommand(cluster, uid string) string {
+	return "pgctl clone " + cluster + " " + cluster + "-aside --series " + uid
 }
 
 // Series returns the current series, if there are any, and then the earlier ones.
@@ -116,6 +124,7 @@ type BackupSeriesList struct {
 // The response lists them.
 type PruneRequest struct {
 	Before time.Time `json:"before,omitzero"`  // spare the series that ended after this time
+	Series string    `json:"series,omitempty"` // spare all but the series with this UID
 	Forget bool      `json:"forget,omitempty"` // remove them from the history, and leave their files alone
 	DryRun bool      `json:"dryRun,omitempty"`
 }

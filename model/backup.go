@@ -241,6 +241,12 @@ type BackupState struct {
 	Archived RecoveryPoint  `json:"archived,omitzero"` // how far the archive is known to reach
 	Files    FileChecks     `json:"files,omitzero"`    // the verdicts on packs and other files
 
+	// Foreign is what a second writer has left in the series. No backup is taken or deleted until that is set aside.
+	Foreign  *ForeignWAL      `json:"foreign,omitempty"`
+	SetAside *SetAsideRequest `json:"setAside,omitempty"`
+	// Rediscovered is where the WAL ended when the lists were last read anew, because the hosts had gone back in time.
+	Rediscovered Position `json:"rediscovered,omitzero"`
+
 	Last     map[OperationKind]BackupOutcome `json:"last,omitempty"`     // of each kind of operation on backups
 	Verified *BackupOutcome                  `json:"verified,omitempty"` // the last drill that passed
 	Relisted OperationID                     `json:"relisted,omitempty"` // the canceled one that the lists reflect

@@ -43,6 +43,7 @@ const (
 	ErrPending    ErrorReason = "pending"     // the work is stored, and awaits a person, a maintenance window or its time
 
 	ErrWrongRepository ErrorReason = "wrong_repository" // the location lacks the marker of the repository
+	ErrSecondWriter    ErrorReason = "second_writer"    // the repository has files of another copy of the cluster
 	ErrEncryptionKey   ErrorReason = "encryption_key"   // the repository's key is malformed, or does not open a file
 	ErrNoSecrets       ErrorReason = "no_secrets"       // the secrets of the repository are missing or unfit
 	ErrAccessDenied    ErrorReason = "access_denied"    // an S3 service has rejected the credentials
@@ -51,7 +52,7 @@ const (
 
 var errorReasons = []ErrorReason{
 	ErrPermanent, ErrNoSpace, ErrFilledDisk, ErrDamaged, ErrAmcheck, ErrNoQuorum, ErrPending,
-	ErrWrongRepository, ErrEncryptionKey, ErrNoSecrets, ErrAccessDenied, ErrPostgres,
+	ErrWrongRepository, ErrSecondWriter, ErrEncryptionKey, ErrNoSecrets, ErrAccessDenied, ErrPostgres,
 }
 
 // Error returns the name of the reason.

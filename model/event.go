@@ -50,7 +50,8 @@ type EventDetails struct {
 	Cause string `json:"cause,omitempty"`
 	// Standbys names the instances that may acknowledge commits after rule.confirmed.
 	Standbys []string `json:"standbys,omitempty"`
-	// DivergedWAL is what wal.diverged reports, unless that WAL could not be read.
+	// DivergedWAL is what wal.diverged reports, unless that WAL could not be read. In revert.repository, its From is
+	// the start of the segment with the fork.
 	DivergedWAL *DivergedWAL `json:"divergedWAL,omitempty"`
 	// BackupOf names the cluster whose backup was used for backup.restored. It is empty for a live clone.
 	BackupOf string `json:"backupOf,omitempty"`

@@ -356,6 +356,8 @@ var (
 		"WAL archiving works again.")
 	EventArchiveRepaired = declareEvent("archive.repaired",
 		"The newest backup can be recovered up to the present again.")
+	EventArchiveSetAside = declareEvent("archive.set_aside",
+		"WAL and backups that are not in the primary's history were moved into a series of their own.")
 	EventBackupCreated = declareEvent("backup.created",
 		"A base backup or dump was taken.")
 	EventBackupDamaged = declareEvent("backup.damaged",
@@ -388,6 +390,8 @@ var (
 		"A clone will soon expire.")
 	EventRepositoryAccepted = declareEvent("repository.accepted",
 		"An operator has accepted what a host finds at the location of a repository.")
+	EventRevertRepository = declareEvent("revert.repository",
+		"A repository has WAL that the primary lacks: from a copy of the cluster, or from before a revert of its hosts.")
 	EventRestoreCanceled = declareEvent("restore.canceled",
 		"A restore in place was canceled.")
 	EventRestoreReplaced = declareEvent("restore.replaced",

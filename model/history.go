@@ -16,6 +16,9 @@ const (
 	EndedByPurge      SeriesEnd = "purge"      // of the deleted cluster
 	EndedByRelease    SeriesEnd = "release"    // of the cluster to another owner
 	EndedByLoss       SeriesEnd = "loss"       // of the installation
+	// EndedBySetAside marks a series that is not in the past of the cluster's data; see Branch. It is restored only by
+	// name, and deleted only on request.
+	EndedBySetAside SeriesEnd = "set-aside"
 )
 
 // Describe returns a phrase such as "a major upgrade", or "" for a series that has not ended.
@@ -30,6 +33,7 @@ func (e SeriesEnd) Describe() string {
 		EndedByRelease:    "the release of the cluster",
 		EndedByLoss:       "the loss of the installation",
 		EndedByCutover:    "a cutover",
+		EndedBySetAside:   "it was set aside",
 	}[e]
 }
 
@@ -66,6 +70,9 @@ type Expiry struct {
 
 // Current reports whether the cluster is writing to the series, or will once it runs.
 func (e SeriesEntry) Current() bool { return e.EndedBy == "" }
+
+// IsSetAside reports whether the series has EndedBySetAside.
+func (e SeriesEntry) IsSetAside() bool { return e.EndedBy == EndedBySetAside }
 
 // Path returns the directory of the series in its repository.
 func (e SeriesEntry) Path() string { return e.Cluster + "/" + e.UID }

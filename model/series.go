@@ -60,6 +60,9 @@ type Series struct {
 	Unused   []UnusedPeriod `json:"unused,omitempty"`  // oldest first
 	Archived RecoveryPoint  `json:"archived,omitzero"` // how far the archive is known to reach
 	Files    FileChecks     `json:"files,omitzero"`    // the verdicts on packs and other files
+
+	Foreign *ForeignWAL `json:"foreign,omitempty"` // what a second writer has left in it
+	Branch  *Branch     `json:"branch,omitempty"`  // non-nil if it was set aside from another series
 }
 
 // Series returns the current series of r, without UID and Version.
@@ -72,6 +75,7 @@ func (r ClusterRepository) Series() Series {
 		Unused:         r.State.Unused,
 		Archived:       r.State.Archived,
 		Files:          r.State.Files,
+		Foreign:        r.State.Foreign,
 	}
 }
 

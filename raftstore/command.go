@@ -60,6 +60,7 @@ var kinds = map[string]Command{
 	"migration.cutover":    CompleteCutover{},
 	"backups.set":          SetBackups{},
 	"repository.identity":  SetRepositoryIdentity{},
+	"series.add-set-aside": AddSetAside{},
 	"series.add":           AddSeries{},
 	"series.update":        UpdateSeries{},
 	"unarchived.set":       SetUnarchived{},

@@ -5,6 +5,7 @@ import (
 	"iter"
 	"regexp"
 	"slices"
+	"time"
 
 	"github.com/pgctl/pgctl/model"
 )
@@ -19,8 +20,8 @@ func seriesKey(e *model.SeriesEntry) string {
 func historyKey(cluster, team string) string { return cluster + "\x00" + team + "\x00" }
 
 // History returns all series of a cluster name and team: the current ones, if such a cluster exists, then the earlier
-// ones, beginning with the last to end. One of a second repository follows that of the first. Those of a purged cluster
-// remain until they expire.
+// ones, beginning with the last to end, and then those that are set aside. One of a second repository follows that of
+// the first. Those of a purged cluster remain until they expire.
 func (s *State) History(cluster, team string) []model.SeriesEntry {
 	all := slices.Collect(values(rows[model.SeriesEntry](s.txn, seriesTable, "id_prefix", historyKey(cluster, team))))
 	c, _ := s.Cluster(cluster)
@@ -29,6 +30,12 @@ func (s *State) History(cluster, team string) []model.SeriesEntry {
 	}
 
 	slices.SortStableFunc(all, func(a, b model.SeriesEntry) int {
+		if a.IsSetAside() && !b.IsSetAside() {
+			return 1
+		}
+		if b.IsSetAside() && !a.IsSetAside() {
+			return -1
+		}
 		if !a.Mirrors(b) {
 			return b.Ended.Compare(a.Ended)
 		}
@@ -114,6 +121,7 @@ func (t *tx) resumeSeriesIn(
 	state.Dumps = e.Dumps
 	state.Gaps = e.Gaps
 	state.Archived = e.Archived
+	state.Foreign = e.Foreign
 
 	if windows := e.Windows(); len(windows) > 0 {
 		last := windows[len(windows)-1].End
@@ -152,7 +160,7 @@ type AddSeries struct {
 }
 
 // uidPattern matches the results of model.Cluster.UID. A UID becomes part of a path in which files are deleted.
-var uidPattern = regexp.MustCompile(`^[0-9]{1,20}(-[0-9a-z]{1,32})?$`)
+var uidPattern = regexp.MustCompile(`^[0-9]{1,20}(-[0-9a-z]{1,32})?(-aside-[0-9a-z]{1,32})?$`)
 
 func (c AddSeries) check() error {
 	switch e := c.Entry; {
@@ -180,6 +188,61 @@ func (c AddSeries) apply(t *tx) error {
 		c.Entry.Added = t.at
 		c.Entry.RepositoryName = cmp.Or(c.Entry.RepositoryName, model.FirstRepository)
 		t.putSeries(c.Entry)
+	}
+	return nil
+}
+
+// AddSetAside adds series with model.EndedBySetAside to the history of a cluster. They are in one of its repositories.
+// Those that the store knows there already, under any team, are skipped.
+type AddSetAside struct {
+	Cluster    string               `json:"cluster"`
+	Repository model.RepositoryName `json:"repository"`
+	Series     []model.Series       `json:"series,omitempty"` // their Repository and RepositoryName are ignored
+	At         time.Time            `json:"at,omitzero"`      // when they were set aside; by default, now
+}
+
+func (c AddSetAside) check() error {
+	for _, s := range c.Series {
+		if !uidPattern.MatchString(s.UID) {
+			return model.Invalid("uid", "%.60q is not the UID of a cluster", s.UID)
+		}
+	}
+	return SetBackups{Cluster: c.Cluster, Repository: c.Repository}.check()
+}
+
+func (c AddSetAside) allowedFor(state *State, host string) bool {
+	return SetBackups{Cluster: c.Cluster}.allowedFor(state, host)
+}
+
+func (c AddSetAside) apply(t *tx) error {
+	cluster, err := findCluster(t, c.Cluster)
+	if err != nil {
+		return err
+	}
+	current, ok := cluster.SeriesEntry(cluster.Repository(c.Repository), t.systemID(c.Cluster))
+	if !ok {
+		return model.Errorf(model.CodeConflict, "cluster %s no longer writes to that repository", c.Cluster)
+	}
+
+	known := map[string]bool{current.UID: true}
+	for e := range rows[model.SeriesEntry](t.txn, seriesTable, "id_prefix", current.Cluster+"\x00") {
+		known[e.UID] = known[e.UID] || e.Repository.SameLocation(current.Repository)
+	}
+
+	for _, s := range c.Series {
+		if known[s.UID] {
+			continue
+		}
+
+		e := current
+		e.Series = s
+		e.Repository = current.Repository
+		e.RepositoryName = current.RepositoryName
+		e.Version = cmp.Or(s.Version, current.Version)
+		e.Dumps = nil
+		e.Ended = cmp.Or(c.At, t.at)
+		e.EndedBy = model.EndedBySetAside
+		t.putSeries(e)
 	}
 	return nil
 }

@@ -26,6 +26,11 @@ func (c *Client) PruneBackups(ctx context.Context, name string, in api.PruneRequ
 	return call[api.BackupSeriesList](ctx, c, r)
 }
 
+// SetAside has the files of a second writer moved out of a cluster's series. It does not wait for completion.
+func (c *Client) SetAside(ctx context.Context, name string) (api.ChangeResult, error) {
+	return c.change(ctx, request{method: http.MethodPost, path: clusterPath(name, "/set-aside")})
+}
+
 // Changes returns the destructive commits of a cluster once all its WAL has been read, and meanwhile calls left with
 // the bytes that remain. since and table may be empty.
 func (c *Client) Changes(ctx context.Context, name, since, table string, left func(int64)) (api.DataChanges, error) {

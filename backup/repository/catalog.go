@@ -14,7 +14,6 @@ import (
 	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/archive"
-	"github.com/pgctl/pgctl/postgres/wal"
 )
 
 const (
@@ -224,7 +223,7 @@ func (r *Repository) remove(id string) error {
 
 // collectGarbage deletes the WAL and the packs that no backup needs, and the indexes of backups that have expired or
 // failed. It spares what began after the newest complete backup, which may still be running or be resumed, unless its
-// ID is among deleted. Timeline histories are kept.
+// ID is among deleted. Timeline histories are kept, and what the branches need that were set aside.
 //
 // It takes no lock, and several may run at once. A running backup uses only packs of the newest complete one and later
 // ones, and is not listed unless that is still the newest; see commit.
@@ -242,8 +241,13 @@ func (r *Repository) collectGarbage(deleted ...string) error {
 		return err
 	}
 
+	asides, err := r.asidesIn(dirs)
+	if err != nil {
+		return err
+	}
+
 	newest := all[len(all)-1]
-	used := packSet{}
+	used := asides.packs()
 	needed := newest.Start
 	spared := map[model.LSN]bool{} // the starts of segments, on any timeline
 	for _, b := range all {
@@ -261,7 +265,7 @@ func (r *Repository) collectGarbage(deleted ...string) error {
 		listed := slices.ContainsFunc(all, func(b Record) bool { return b.dir() == dir })
 		id, hasPacks := strings.CutPrefix(dir, packPrefix)
 		switch {
-		case strings.HasPrefix(dir, backupPrefix) && !listed && dir < newest.dir():
+		case strings.HasPrefix(dir, backupPrefix) && !listed && !asides.hasDir(dir) && dir < newest.dir():
 			err = r.removeDir(dir)
 		case dir == verdictDir:
 			err = r.removeVerdicts(all, deleted)
@@ -288,7 +292,7 @@ func (r *Repository) collectGarbage(deleted ...string) error {
 	if err != nil {
 		return err
 	}
-	isSpared := func(key string) bool { return spared[wal.ParseName(path.Base(key)).Start(newest.SegmentSize)] }
+	isSpared := func(key string) bool { return spared[fileOf(key).Start(newest.SegmentSize)] || asides.hasSegment(key) }
 	return r.Delete(slices.DeleteFunc(segments, isSpared)...)
 }
 
@@ -297,6 +301,10 @@ func (r *Repository) discardUnfinished() error {
 	records, err := r.List(catalogDir)
 	dirs, dirsErr := r.List("")
 	if err := errors.Join(err, dirsErr); err != nil {
+		return err
+	}
+	dirs, err = r.withoutAsides(dirs)
+	if err != nil {
 		return err
 	}
 

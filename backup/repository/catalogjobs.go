@@ -106,7 +106,7 @@ func (e Expire) Run(_ context.Context, report func(CatalogUpdate)) error {
 	r.keepWAL = e.KeepWAL
 	r.restores = e.Restores
 	r.gaps = e.Gaps
-	err = r.StoreVerdicts(e.Checked)
+	err = cmp.Or(r.StoreVerdicts(e.Checked), r.checkUncontested())
 	if err == nil {
 		err = r.expire(e.Policy, time.Now(), e.Unusable...)
 	}
@@ -136,7 +136,10 @@ func (d Delete) Run(_ context.Context, report func(CatalogUpdate)) error {
 		return r.reportDumps(report, Summary{}, err)
 	}
 	r.keepWAL = d.KeepWAL
-	err = r.remove(d.Backup)
+	err = r.checkUncontested()
+	if err == nil {
+		err = r.remove(d.Backup)
+	}
 	return r.ReportCatalog(report, Summary{}, err)
 }
 

@@ -22,7 +22,8 @@ const sampleBytes = 16 << 20
 
 // Check asks whether a repository has the backups of a series, and all WAL that the primary no longer means to
 // archive. It lists every file, and reads the records of the backups, the oldest and the newest WAL, whatever was
-// unreadable before, and a sample of the rest. It writes only verdicts, and WAL that the other repository has.
+// unreadable before, and a sample of the rest. It writes only verdicts, the contestedMark, and WAL that the other
+// repository has.
 type Check struct {
 	Location
 	Series      model.Series          `json:"series"`      // as last known
@@ -37,6 +38,8 @@ type Check struct {
 	Light bool `json:"light,omitempty"`
 	// Suspects are files that are read in any case; see DamagedFiles.
 	Suspects []string `json:"suspects,omitempty"`
+	// Writer, unless nil, asks for Series.Foreign. A limited check tells only whether one has appeared.
+	Writer *archive.Writer `json:"writer,omitempty"`
 }
 
 // Name implements backup.Job.
@@ -94,6 +97,11 @@ func (r *Repository) check(request Check, other *Repository) (*model.Series, err
 	}
 
 	found := request.Series
+	if err := s.findForeign(&found); err != nil {
+		return nil, err
+	}
+	s.wal.Store = archive.Trusted(r, found.Foreign.Trust())
+
 	if s.From != 0 {
 		found.Backups = s.findRecords()
 		found.Gaps = s.findGaps(s.From)
@@ -110,6 +118,59 @@ func (r *Repository) check(request Check, other *Repository) (*model.Series, err
 		return &found, s.err
 	}
 	return &found, r.CheckReachable()
+}
+
+// findForeign brings series.Foreign up to date, and leaves the backups of its branches out of the check.
+func (s *seriesCheck) findForeign(series *model.Series) (err error) {
+	if s.Writer == nil || (s.From != 0 && series.Foreign != nil) {
+		return nil
+	}
+
+	files := listedOnce{Store: s.repository, listings: s.listings}
+	if s.From != 0 {
+		found, err := s.Writer.FindForeign(files, s.wal.TimelineAt(s.From), nil)
+		if len(found.Keys) > 0 {
+			series.Foreign = &model.ForeignWAL{}
+		}
+		return err
+	}
+
+	found, err := s.repository.survey(files, *s.Writer, series.Backups)
+	if err != nil {
+		return err
+	}
+	known := series.Foreign
+	series.Foreign, err = found.describe(s.repository, known)
+	if err != nil {
+		return err
+	}
+
+	if !series.Foreign.Equal(known) {
+		_ = s.repository.markContested(series.Foreign != nil) // a full repository must not hide the finding
+	}
+	s.Series.Backups = series.Foreign.Without(s.Series.Backups)
+	return nil
+}
+
+// listedOnce is a store that lists each directory only once.
+type listedOnce struct {
+	archive.Store
+	listings map[string][]string
+}
+
+func (l listedOnce) List(dir string) ([]string, error) {
+	if names, listed := l.listings[dir]; listed {
+		return names, nil
+	}
+
+	names, err := l.Store.List(dir)
+	if errors.Is(err, fs.ErrPermission) { // the check reports that as a flaw of the files
+		return nil, nil
+	}
+	if err == nil {
+		l.listings[dir] = names
+	}
+	return names, err
 }
 
 // CheckReachable returns an error unless the absence of a file from the repository proves that it is gone.
@@ -233,7 +294,7 @@ func (s *seriesCheck) findRecords() []model.BaseBackup {
 // checkBackups returns the backups of the series with Unusable and BadFile brought up to date.
 func (s *seriesCheck) checkBackups() []model.BaseBackup {
 	backups := slices.Clone(s.Series.Backups)
-	h, err := archive.LatestHistory(s.repository)
+	h, err := archive.LatestHistory(s.wal.Store)
 	var noHistory string
 	if h.Parent().Timeline > s.History.Parent().Timeline {
 		s.err = model.Errorf(model.CodeConflict, "the archive has timeline %d, which is later than the primary's",

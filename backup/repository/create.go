@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -81,6 +82,10 @@ func (j *creator) create(ctx context.Context, requestWAL func()) (result Summary
 	if _, err := j.Repository.probe(); err != nil {
 		return result, err
 	}
+	asides, err := j.Repository.List(asideDir)
+	if err != nil {
+		return result, err
+	}
 	j.report(datacopy.Progress{Step: "reading the index of the last backup"})
 	base, err := j.Repository.loadBase(ctx, j.Full)
 	if err != nil {
@@ -113,6 +118,10 @@ func (j *creator) create(ctx context.Context, requestWAL func()) (result Summary
 		result.Repeat = errors.Is(err, errWALLost)
 		return result, err
 	}
+	if err := j.checkSoleWriter(b, asides); err != nil {
+		result.Repeat = errors.Is(err, errSetAside)
+		return result, err
+	}
 	if j.databasesChanged {
 		err = j.Repository.checkRepairable(ctx, b)
 		result.Repeat = errors.Is(err, wal.ErrUnrepairable)
@@ -131,8 +140,28 @@ func (j *creator) create(ctx context.Context, requestWAL func()) (result Summary
 var (
 	errPackLost = errors.New("a pack that the backup uses has turned out to be bad")
 	// errWALLost mostly meets a standby, whose backup starts at its last restartpoint.
-	errWALLost = errors.New("the WAL archive has a gap after the start of the backup")
+	errWALLost  = errors.New("the WAL archive has a gap after the start of the backup")
+	errSetAside = errors.New("files of a second writer were set aside during the backup")
 )
+
+// checkSoleWriter returns an error if the backup may rest on the WAL of a second writer: as its own, or as that from
+// which it has learned what has changed. asides has the branches that were set aside when it began.
+func (j *creator) checkSoleWriter(b Record, asides []string) error {
+	history, err := archive.LatestHistory(j.Repository)
+	if err != nil {
+		return err
+	}
+	archived := archive.WAL{Store: j.Repository, History: history, SegmentSize: b.SegmentSize}
+	if err := archived.CheckOwn(filepath.Join(j.DataDir, "pg_wal"), b.End); err != nil {
+		return err
+	}
+
+	now, err := j.Repository.List(asideDir)
+	if slices.ContainsFunc(now, func(name string) bool { return !slices.Contains(asides, name) }) {
+		return errSetAside
+	}
+	return err
+}
 
 // nextID returns the ID for a new backup. It follows latest even if the clock of this host is behind.
 func (r *Repository) nextID(ctx context.Context, latest string) (string, error) {
@@ -282,7 +311,9 @@ func (r *Repository) missingWAL(b Record) (name string, later bool, err error) {
 	case err != nil:
 		return "", false, err
 	case !InHistory(b.BaseBackup, h):
-		return "", false, model.Errorf(model.CodeConflict, "a failover has discarded the WAL at the end of the backup")
+		return "", false, model.Errorf(model.CodeConflict, "the archive has timeline %d, which lacks the end of the backup",
+			h.Parent().Timeline).WithReasons(model.ErrSecondWriter).
+			WithHint("a failover has discarded that WAL, or pgctl status shows a second writer")
 	}
 	return archive.FirstMissing(r, h, b.Start, b.End, b.SegmentSize)
 }

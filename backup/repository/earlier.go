@@ -52,10 +52,12 @@ func (d Deletion) Run(_ context.Context, report func(Remaining)) error {
 func LastID(ended time.Time) string { return ended.Add(time.Minute).UTC().Format(idLayout) }
 
 // ownDirPattern matches the directories of a series that hold parts of backups or temporary files.
-var ownDirPattern = regexp.MustCompile(`^((backup|packs)-[0-9]{8}T[0-9]{6}Z|verdicts|checks|patches|partial|probe)$`)
+var ownDirPattern = regexp.MustCompile(
+	`^((backup|packs)-[0-9]{8}T[0-9]{6}Z|verdicts|checks|patches|partial|probe|contested)$`)
 
 // apply deletes the expired backups. With the last base backup it deletes all WAL, and the directory of the series
-// unless something else is in there. It deletes nothing if anyone else seems to write to the series.
+// unless something else is in there. It deletes nothing if anyone else seems to write to the series. A branch is
+// deleted as a whole.
 func (d Deletion) apply() (left Remaining, err error) {
 	r, err := Open(d.Access, d.Path)
 	if err != nil {
@@ -63,6 +65,9 @@ func (d Deletion) apply() (left Remaining, err error) {
 	}
 	if err := r.marker.check(); err != nil {
 		return left, err
+	}
+	if branch, ok := r.objects.(*branchFiles); ok {
+		return left, branch.discard(r.marker)
 	}
 	if _, err := r.List(""); errors.Is(err, fs.ErrNotExist) {
 		if others, _ := os.ReadDir(d.Access.URL); len(others) == 0 {
@@ -78,6 +83,10 @@ func (d Deletion) apply() (left Remaining, err error) {
 	}
 	if err := d.checkWriter(r, names); err != nil {
 		return left, err
+	}
+
+	if asides, err := r.List(asideDir); err != nil || len(asides) > 0 {
+		return left, cmp.Or(err, fmt.Errorf("%s shares files with branches that were set aside", d.Path))
 	}
 
 	if err := d.expireBackups(r, names); err != nil {

@@ -223,6 +223,10 @@ func (r *Repository) loadBase(ctx context.Context, full bool) (*base, error) {
 		names = append(names, indexName(b.newest, n))
 	}
 
+	dirs, err = r.withoutAsides(dirs)
+	if err != nil {
+		return nil, err
+	}
 	resumed, err := b.findUnfinished(dirs)
 	if err != nil {
 		return nil, err

@@ -18,8 +18,11 @@ func Inspect(access Access, known model.SeriesEntry) (found model.SeriesEntry, s
 		return known, false, err
 	}
 
+	r.trusted = known.Foreign.Trust()
+
 	found = known
 	all, err := r.Records()
+	all = slices.DeleteFunc(all, func(b Record) bool { return !InHistory(b.BaseBackup, r.trusted.History) })
 	switch {
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
 		return known, false, err

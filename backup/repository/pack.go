@@ -263,11 +263,19 @@ type storedFile struct {
 }
 
 func (f *storedFile) ReadAt(p []byte, offset int64) (n int, err error) {
+	holder := f.objects
+	if branch, ok := holder.(*branchFiles); ok {
+		holder, err = branch.holder(f.name)
+		if err != nil {
+			return 0, err
+		}
+	}
+
 	var from io.ReadCloser
-	if b, ok := f.objects.(*bucket); ok {
+	if b, ok := holder.(*bucket); ok {
 		from, err = b.getFrom(f.name, offset, int64(len(p)))
 	} else {
-		from, err = f.objects.Get(f.name)
+		from, err = holder.Get(f.name)
 		if err == nil {
 			_, err = from.(io.Seeker).Seek(offset, io.SeekStart)
 		}

@@ -17,8 +17,9 @@ func (r *Repository) WAL() (archive.WAL, error) {
 		return archive.WAL{}, model.Errorf(model.CodeNotFound, "the repository has no backup of the cluster")
 	}
 
-	history, err := archive.LatestHistory(r)
-	return archive.WAL{Store: r, History: history, SegmentSize: all[0].SegmentSize}, err
+	trusted := archive.Trusted(r, r.trusted)
+	history, err := archive.LatestHistory(trusted)
+	return archive.WAL{Store: trusted, History: history, SegmentSize: all[0].SegmentSize}, err
 }
 
 // Reach returns the time and the end of the last commit in the repository, where a restore without a target ends. It

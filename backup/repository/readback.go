@@ -74,6 +74,7 @@ func (b ReadBack) Run(ctx context.Context, report func(model.Series)) (err error
 
 // checkEnded carries out a Check of a series that has no primary.
 func (r *Repository) checkEnded(known model.Series) (*model.Series, error) {
+	r.trusted = known.Foreign.Trust()
 	archived, err := r.WAL()
 	if err != nil {
 		return nil, err

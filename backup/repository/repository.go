@@ -13,6 +13,9 @@
 //	patches/ID.000000.RANDOM              blocks that replace the bad ones of a pack
 //	dump-ID/dump.sql.000000 ...           consecutive parts of the output of pg_dumpall
 //	dumps/ID.json                         like catalog, for those logical backups
+//	asides/NAME.json                      a branch that was set aside; see asideRecord
+//	aside-NAME/...                        its WAL and its catalog
+//	contested/mark                        see contestedMark
 //
 // Every file is compressed with zstd, inside an age file if the repository has a key, which also authenticates it
 // together with its path. No file is ever overwritten, except to encrypt a timeline history.
@@ -80,6 +83,7 @@ type Repository struct {
 	keepWAL    model.LSN          // see Expire.KeepWAL
 	restores   []model.Hold       // see Expire.Restores
 	gaps       []model.ArchiveGap // see Expire.Gaps
+	trusted    model.TrustedWAL   // limits the method WAL
 }
 
 // OpenFile is like Open, with the Access that a file holds as JSON. It returns CodeUnavailable if the file cannot be
@@ -105,9 +109,23 @@ func readAccess(file string) (access Access, err error) {
 	return access, nil
 }
 
-// Open returns the directory path of a repository. It does no I/O. It returns CodeInvalid for a malformed endpoint or
-// encryption key.
-func Open(access Access, path string) (r *Repository, err error) {
+// Open returns the directory path of a repository, or the branch that path names. It does no I/O. It returns
+// CodeInvalid for a malformed endpoint or encryption key.
+func Open(access Access, path string) (*Repository, error) {
+	name, uid, _ := strings.Cut(path, "/")
+	uid, branch := model.CutBranchUID(uid)
+	if branch == "" {
+		return openDir(access, path)
+	}
+
+	series, err := openDir(access, name+"/"+uid)
+	if err != nil {
+		return nil, err
+	}
+	return series.openBranch(branch), nil
+}
+
+func openDir(access Access, path string) (r *Repository, err error) {
 	r = &Repository{objects: archive.Dir(filepath.Join(access.URL, path)), path: path, lenient: access.AcceptUnencrypted}
 	if strings.HasPrefix(access.URL, "s3://") {
 		r.objects, err = openBucket(access, path)

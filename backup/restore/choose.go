@@ -59,6 +59,9 @@ type chooser struct {
 	chosen repository.Record  // by the last call of choose
 }
 
+// archive returns the WAL that the recovery may follow.
+func (c *chooser) archive() archive.Store { return archive.Trusted(c.from.archive(), c.Trusted) }
+
 // plan chooses the backup, verifies the WAL after it and finds where recovery must end.
 func (c *chooser) plan(ctx context.Context) (r route, err error) {
 	r.from = c.from
@@ -70,7 +73,7 @@ func (c *chooser) plan(ctx context.Context) (r route, err error) {
 			return r, err
 		}
 
-		r.wal = archive.WAL{Store: c.from.archive(), History: history, SegmentSize: r.backup.SegmentSize}
+		r.wal = archive.WAL{Store: c.archive(), History: history, SegmentSize: r.backup.SegmentSize}
 		r.stop, err = c.resolve(ctx, r)
 		switch {
 		case errors.Is(err, archive.ErrLaterBackup): // the clock of the host that took it was behind
@@ -123,7 +126,7 @@ func (c *chooser) resolve(ctx context.Context, r route) (archive.Stop, error) {
 	}
 	// A directory that was away for a moment has looked empty.
 	next := r.wal.Key(max(listed, r.backup.End))
-	store := c.from.archive()
+	store := c.archive()
 	if f, err := store.Get(next); err == nil {
 		again, err := r.wal.End()
 		if err := errors.Join(err, f.Close()); err != nil {
@@ -178,12 +181,13 @@ func (c *chooser) choose(except []string) (repository.Record, model.TimelineHist
 		return repository.Record{}, nil, model.Errorf(model.CodeNotFound, "the repository has no backup in %s", c.from.Path)
 	}
 
-	history, err := archive.LatestHistory(c.from.archive())
+	history, err := archive.LatestHistory(c.archive())
 	if err != nil {
 		return repository.Record{}, nil, err
 	}
 	all = slices.DeleteFunc(all, func(b repository.Record) bool {
-		return !repository.InHistory(b.BaseBackup, history) || slices.Contains(except, b.ID)
+		isOwn := repository.InHistory(b.BaseBackup, history) && repository.InHistory(b.BaseBackup, c.Trusted.History)
+		return !isOwn || slices.Contains(except, b.ID)
 	})
 
 	series := c.seriesOf(all)

@@ -35,6 +35,8 @@ type Goal struct {
 	Unflushed bool                `json:"unflushed,omitempty"`
 	// Settled means that Archived covers all that must be restored. Otherwise the WAL of both repositories is read.
 	Settled bool `json:"settled,omitempty"`
+	// Trusted keeps the recovery off the WAL of a second writer.
+	Trusted model.TrustedWAL `json:"trusted,omitzero"`
 	// OtherForWAL rules out the backups of the other repository.
 	OtherForWAL bool `json:"otherForWAL,omitempty"`
 

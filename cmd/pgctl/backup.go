@@ -17,7 +17,7 @@ import (
 func backupGroup() *command {
 	return group("backup", "create, list, verify, extract or delete backups",
 		createBackupCommand(), listBackupsCommand(), verifyBackupCommand(), scrubCommand(), deleteBackupCommand(),
-		pruneBackupsCommand(), extractCommand(), acceptRepositoryCommand())
+		pruneBackupsCommand(), setAsideCommand(), extractCommand(), acceptRepositoryCommand())
 }
 
 func secondFlag(usage string) cli.Flag { return &cli.BoolFlag{Name: "second", Usage: usage} }
@@ -240,6 +240,7 @@ func listBackups(ctx context.Context, s *session, args []string) error {
 		fmt.Fprintln(w)
 		printBackups(w, out.Series(), out.LongTerm)
 		printInstanceVerdicts(w, out.Instances)
+		printSetAside(w, out.Earlier)
 		printHolds(w, out.Series())
 		printFileChecks(w, out.Series())
 	})

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path"
 	"slices"
 	"time"
 
@@ -81,7 +82,7 @@ func extractBackup(ctx context.Context, s *session, args []string) error {
 	}
 
 	x := restore.Extraction{
-		Path:   args[1],
+		Path:   path.Join(args[1], t.Series),
 		Dir:    args[2],
 		Target: target,
 		AllWAL: s.Bool("all-wal"),

@@ -7,11 +7,14 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/client"
+	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/internal/untrusted"
 	manifests "github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
@@ -22,13 +25,15 @@ func pruneBackupsCommand() *command {
 		Name: "prune", ArgsUsage: "CLUSTER", Usage: "delete earlier backups before they expire",
 		Description: withExamples(
 			"Deletes the backups and WAL from before a restore in place, an upgrade,\n"+
-				"a change of repository or a purge. The series that the cluster is writing to remains.",
+				"a change of repository or a purge, and those that were set aside.\n"+
+				"The series that the cluster is writing to remains.",
 			"pgctl backup prune shop --dry-run",
 			"pgctl backup prune shop --ended-before 2026-12-01T00:00:00Z --confirm shop"),
 		Effect:  destroys,
 		Timeout: longWaitTimeout,
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "ended-before", Usage: "spare the series that ended after this `TIME`, with its zone"},
+			seriesFlag("delete only the series with this `UID`, such as one that was set aside"),
 			&cli.BoolFlag{Name: "forget", Usage: "only stop listing them, such as when their repository is gone"},
 		},
 		Prints: []any{api.BackupSeriesList{}},
@@ -42,7 +47,7 @@ func pruneBackups(ctx context.Context, s *session, args []string) error {
 		return err
 	}
 
-	request := api.PruneRequest{Before: before.Time, Forget: s.Bool("forget"), DryRun: true}
+	request := api.PruneRequest{Before: before.Time, Series: s.String("series"), Forget: s.Bool("forget"), DryRun: true}
 	plan, err := s.api.PruneBackups(ctx, name, request)
 	if err != nil {
 		return err
@@ -63,7 +68,9 @@ func pruneBackups(ctx context.Context, s *session, args []string) error {
 	}
 
 	request.DryRun = false
-	request.Before = plan.Series[0].Ended // spares a series that has ended since the plan
+	for _, e := range plan.Series { // spares a series that has ended since the plan
+		request.Before = clock.Later(request.Before, e.Ended)
+	}
 	plan, err = s.api.PruneBackups(ctx, name, request)
 	if err := s.noteAccepted(plan, err); err != nil {
 		return err
@@ -80,9 +87,52 @@ func pruneBackups(ctx context.Context, s *session, args []string) error {
 	return nil
 }
 
+func setAsideCommand() *command {
+	return clientCommand(&command{
+		Name: "set-aside", ArgsUsage: "CLUSTER", Usage: "move the files of a second writer out of a cluster's backups",
+		Description: withExamples(
+			"A copy of the hosts that reaches the repository leaves WAL there that the primary has not written.\n"+
+				"So does the cluster itself, if its hosts are reverted to snapshots. This moves such WAL and its\n"+
+				"backups into a series of their own, from which a clone can be restored. Nothing is deleted.\n"+
+				"Archiving and backups then go on. Stop the copy first.",
+			"pgctl backup set-aside shop --dry-run", "pgctl backup set-aside shop"),
+		Effect:  modifies,
+		Timeout: longWaitTimeout,
+		Prints:  []any{api.ChangeResult{}},
+	}, setAside)
+}
+
+func setAside(ctx context.Context, s *session, args []string) error {
+	name := args[0]
+	out, err := s.request(ctx, change{
+		effect: "move the files of the second writer into a series of their own",
+		send:   func(ctx context.Context) (api.ChangeResult, error) { return s.api.SetAside(ctx, name) },
+	})
+	if err != nil || s.Bool("dry-run") || !out.Changed || !s.waits() {
+		return err
+	}
+	if err := s.waiter().SetAside(ctx, name, out.Index); err != nil {
+		return err
+	}
+
+	backups, err := s.api.Backups(ctx, name, client.ReadOptions{Consistent: true})
+	if err != nil {
+		return err
+	}
+	var text strings.Builder
+	printSetAside(&text, backups.Earlier)
+	for line := range strings.Lines(strings.TrimSpace(text.String())) {
+		s.progressf("%s", strings.TrimSuffix(line, "\n"))
+	}
+	return nil
+}
+
 func printPrunePlan(w io.Writer, all []api.BackupSeries) {
 	printPeriods(w, all)
 	for _, e := range all {
+		if e.EndedBy == model.EndedBySetAside {
+			fmt.Fprintf(w, "warning: series %s may have the only copy of commits that %s has lost\n", e.UID, e.Cluster)
+		}
 		for _, b := range e.Backups {
 			if b.Keep {
 				fmt.Fprintf(w, "warning: this includes backup %s, which was created with --no-expiry\n", b.ID)
@@ -118,7 +168,14 @@ func printBackups(w io.Writer, all []api.BackupSeries, longTerm map[string]model
 	fmt.Fprintln(w, "ID\tRESTORABLE FROM\tLSN\tTIMELINE\tVERSION\tSIZE\tREAD\tSTORED\tINSTANCE\tVERDICT")
 	for _, e := range slices.Backward(all) {
 		for _, b := range e.Backups {
+			if e.Branch != nil && !slices.Contains(e.Branch.Backups, b.ID) { // it shares that one with its series
+				continue
+			}
+
 			from := restorableFrom(b, longTerm[b.ID])
+			if e.EndedBy == model.EndedBySetAside {
+				from += " (set aside)"
+			}
 			if e.RepositoryName == model.SecondRepository {
 				from += " (second)"
 			}
@@ -169,6 +226,27 @@ func printInstanceVerdicts(w io.Writer, verdicts map[string]model.Verdict) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(verdicts)) {
 		fmt.Fprintf(w, "%s\t%s\n", name, untrusted.Line(verdicts[name].String()))
+	}
+}
+
+// printSetAside describes those of the series that are set aside, and says how to read them.
+func printSetAside(w io.Writer, all []api.BackupSeries) {
+	described := map[string]bool{} // two repositories may have the same
+	for _, e := range all {
+		if e.EndedBy != model.EndedBySetAside || described[e.UID] {
+			continue
+		}
+		described[e.UID] = true
+
+		what := "a series that the store had forgotten"
+		if e.Branch != nil {
+			what = e.Branch.String()
+		}
+		fmt.Fprintf(w, "\nset aside: %s\n", what)
+		if len(e.Backups) > 0 {
+			fmt.Fprintf(w, "  to read it: %s\n", api.CloneSeriesCommand(e.Cluster, e.UID))
+		}
+		fmt.Fprintf(w, "  to delete it: pgctl backup prune %s --series %s\n", e.Cluster, e.UID)
 	}
 }
 

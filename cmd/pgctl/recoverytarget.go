@@ -13,9 +13,12 @@ func recoveryFlags() []cli.Flag {
 		toTimeFlag(),
 		&cli.StringFlag{Name: "to-lsn", Usage: "keep the WAL before this `LSN`"},
 		&cli.StringFlag{Name: "backup", Usage: "begin with this base `BACKUP` instead of choosing one"},
+		seriesFlag("restore from the series with this `UID`, such as one that was set aside"),
 		&cli.BoolFlag{Name: "salvage", Usage: "if blocks are lost, restore the rest and name the affected tables"},
 	}
 }
+
+func seriesFlag(usage string) cli.Flag { return &cli.StringFlag{Name: "series", Usage: usage} }
 
 func toTimeFlag() cli.Flag {
 	return &cli.StringFlag{Name: "to-time", Usage: "keep the commits up to this `TIME`, with its zone"}
@@ -33,6 +36,7 @@ func (s *session) recoveryTarget() (api.RecoveryTarget, error) {
 		LSN:     point.LSN,
 		Before:  s.String("before"),
 		Backup:  s.String("backup"),
+		Series:  s.String("series"),
 		Salvage: s.Bool("salvage"),
 	}, err
 }

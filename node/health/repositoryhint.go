@@ -18,6 +18,8 @@ func RepositoryHint(reasons []model.ErrorReason, r model.Repository, owner model
 	switch {
 	case has(model.ErrWrongRepository):
 		return MismatchHint(r, where, AcceptCommand(r))
+	case has(model.ErrSecondWriter):
+		return "another copy of the cluster may write to " + r.URL + "; see pgctl explain guides/virtual-machines"
 	case has(model.ErrPostgres):
 		return "this is an error of PostgreSQL, not of the repository; see the other problems, and pgctl logs"
 	case r.EncryptionSecret != "" && has(model.ErrEncryptionKey):

@@ -20,6 +20,8 @@ type Hooks struct {
 	XIDEpoch func(context.Context, model.Cluster, *control.Handle) (uint32, error)
 	// OnUnarchived is called when an instance has left WAL for the host to archive; see Outboxes. It may be nil.
 	OnUnarchived func()
+	// Archived returns ha.Observation.Archive for an instance, given ha.Local.Cold. It must not block. It may be nil.
+	Archived func(i model.Instance, cold bool) model.ArchivedWAL
 
 	// CloneAddresses returns the addresses of the hosts that are copying a cluster for a live clone. It may be nil.
 	CloneAddresses func(cluster string) []string

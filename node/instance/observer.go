@@ -98,6 +98,9 @@ func (o *observer) observe(ctx context.Context, allowed reuse) node.Observation 
 	o.senders.terminateImpostors(ctx, seen.Senders)
 	obs.Guard = o.guard.observe(seen, reused)
 	o.state.locked(func(st *protocolState) { o.describe(ctx, &obs, seen, st) })
+	if o.hooks.Archived != nil {
+		obs.Archive = o.hooks.Archived(o.self, obs.Local.Cold)
+	}
 	o.space.describe(&obs)
 	o.admission.observe(ctx, &obs, seen)
 	o.headroom.observe(ctx, &obs, &seen, o.state.snapshot().runtime.Open)

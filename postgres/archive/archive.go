@@ -43,10 +43,14 @@ func Push(s Store, path string) error {
 		err = push(s, path)
 	}
 	if errors.Is(err, errDiffers) {
-		return model.Errorf(model.CodeRefused, "%s %w", filepath.Base(path), err).
-			WithHint("archive to another directory or prefix, and take a new base backup")
+		return errOtherContents(filepath.Base(path))
 	}
 	return err
+}
+
+func errOtherContents(name string) error {
+	return model.Errorf(model.CodeRefused, "%s %w", name, errDiffers).WithReasons(model.ErrSecondWriter).
+		WithHint("another copy of the cluster has written it; see pgctl explain guides/virtual-machines")
 }
 
 func push(s Store, path string) error {

@@ -196,7 +196,8 @@ const (
 	ScratchDir  WorkDir = "scratch" // of backups
 	DrainDir    WorkDir = "drain"   // of the job that archives an Outbox
 	ScrubDir    WorkDir = "scrub"
-	CheckDir    WorkDir = "check" // of checks of the repository
+	CheckDir    WorkDir = "check"   // of checks of the repository
+	WitnessDir  WorkDir = "witness" // of the jobs that ask a repository for the end of its WAL
 	ReadBackDir WorkDir = "read-back"
 	// A job in RehearsalDir can also write to the directory PreparedDirName, which remains until RemoveUpgradeFiles.
 	RehearsalDir WorkDir = "rehearsal"

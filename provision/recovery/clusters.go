@@ -40,7 +40,7 @@ func (r *recovery) addClusters(ctx context.Context) {
 
 	for _, c := range r.saved.Clusters {
 		if o := (owner{c.Name, c.Addresses.Team}); failures[o] == nil {
-			r.addCluster(ctx, c, histories[o])
+			r.addCluster(ctx, c, slices.DeleteFunc(slices.Clone(histories[o]), lostSeries.IsSetAside))
 		}
 	}
 }

@@ -33,3 +33,24 @@ func (w Waiter) Pruned(ctx context.Context, name string, pruned api.BackupSeries
 		return false, "deleting the backups from " + s.Repository.URL, nil
 	})
 }
+
+// SetAside waits for the request of [client.Client.SetAside] that has the given store index. It fails with
+// model.CodeInternal as soon as an attempt has failed.
+func (w Waiter) SetAside(ctx context.Context, name string, index uint64) error {
+	return w.Until(ctx, name, index, func(ctx context.Context) (bool, string, error) {
+		all, err := w.Client.Backups(ctx, name, client.ReadOptions{Consistent: true})
+		request := all.SetAside
+		if request == nil && all.SecondRepository != nil {
+			request = all.SecondRepository.SetAside
+		}
+
+		switch {
+		case request == nil:
+			return err == nil, "", err
+		case request.Error != "":
+			return false, "", model.Errorf(model.CodeInternal, "failed to set the files aside: %s", request.Error).
+				WithHint("pgctl keeps trying; see pgctl status %s", name)
+		}
+		return false, "waiting for the host of the primary to move the files", nil
+	})
+}

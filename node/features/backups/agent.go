@@ -217,6 +217,7 @@ func (a *Agent) prepareRestore(
 		Target:    origin.Clone,
 		Archived:  known,
 		Unflushed: flushErr != nil,
+		Trusted:   trustedIn(sources),
 
 		Settled:     covered || (flushErr == nil && lastWALOf(state, origin).running),
 		OtherForWAL: origin.FallbackBackup == "",

@@ -50,12 +50,21 @@ type checkState struct {
 	checkErr  error
 	suspect   *model.Series // damage that is not recorded yet
 	suspected time.Duration
+
+	setAsideID       string // of the last request that has failed
+	setAsideFailures int
+	setAsideDue      time.Duration
 }
 
 // verify advances the end of the archive over the WAL that the primary has archived and a check has found.
 func (w *watcher) verify(ctx context.Context, failing bool) error {
+	if w.trySetAside(ctx) {
+		return nil
+	}
+
 	series := w.cluster.Series(w.repository, "")
-	if len(series.Backups) == 0 { // there is no window to verify
+	hasSubject := len(series.Backups) > 0 || w.suspectsSecondWriter()
+	if !hasSubject { // there is no window to verify
 		w.checkState = checkState{}
 	}
 
@@ -66,8 +75,9 @@ func (w *watcher) verify(ctx context.Context, failing bool) error {
 	w.named = w.namedAsDamaged()
 	inputs := service.Version(backupIDs(series.Backups), accessChanged, failing,
 		len(w.cluster.Status.Data.Unarchived), w.named, checkTimes(series.Backups),
-		series.Files.Damaged, series.Files.Packs.Repaired, series.Files.Flaws)
-	full := len(series.Backups) > 0 && (inputs != w.inputs || clock.SinceBoot() >= w.fullDue)
+		series.Files.Damaged, series.Files.Packs.Repaired, series.Files.Flaws,
+		w.repository.State.Last[model.OpBackup].Failures)
+	full := hasSubject && (inputs != w.inputs || clock.SinceBoot() >= w.fullDue)
 	due := len(series.Backups) > 0 && clock.SinceBoot() >= w.shortDue
 	if !full && !due && !w.awaits(w.written) {
 		return nil
@@ -80,10 +90,11 @@ func (w *watcher) verify(ctx context.Context, failing bool) error {
 	usable := slices.ContainsFunc(series.Backups, func(b model.BaseBackup) bool { return b.Unusable == "" })
 	if !full && !w.blocked && usable && (due || (through > w.verified && w.awaits(through))) {
 		found, err := w.check(ctx, repository.Check{
-			Series: model.Series{Backups: series.Backups}, From: max(w.verified, 1), Through: through,
+			Series: model.Series{Backups: series.Backups, Foreign: series.Foreign}, From: max(w.verified, 1),
+			Through: through, Writer: w.writer(through),
 		})
 		_, lost := newDamage(series, found)
-		full = err != nil || len(found.Gaps)+len(lost) > 0
+		full = err != nil || len(found.Gaps)+len(lost) > 0 || !found.Foreign.Equal(series.Foreign)
 		w.shortDue = clock.SinceBoot() + w.checkInterval()
 	}
 
@@ -146,6 +157,7 @@ func (w *watcher) checkAll(ctx context.Context, stored model.Series, through mod
 	request := repository.Check{Series: known, Through: max(through, w.archived.LSN), Round: w.round}
 	request.Light = began < w.sampleAt
 	request.Suspects = w.named
+	request.Writer = w.writer(through)
 	found, err := w.check(ctx, request)
 	if err == nil && !request.Light {
 		w.sampleAt = began + maxCheckInterval
@@ -167,6 +179,10 @@ func (w *watcher) checkAll(ctx context.Context, stored model.Series, through mod
 	w.blocked = true
 	if err != nil {
 		return ctx.Err()
+	}
+	if !found.Foreign.Equal(stored.Foreign) { // which decides what else counts as damage
+		w.fullDue = now
+		return w.recordForeign(ctx, found.Foreign)
 	}
 
 	if gaps, backups := newDamage(stored, found); len(gaps)+len(backups) > 0 {
@@ -237,9 +253,7 @@ func (w *watcher) check(ctx context.Context, s repository.Check) (model.Series, 
 	defer cancel()
 	s.History = w.history
 	s.SegmentSize = int64(w.segmentSize)
-	l, _ := w.Store.State().Leadership(w.cluster.Name)
-	s.AccessFile = w.pg.RepositoryFile(w.repository.Name)
-	s.Path = w.cluster.RepositoryPath(l.SystemID)
+	s.Location = w.location()
 	found, err := backup.Run(ctx, w.pg, control.CheckDir.For(w.repository.Name), s, nil)
 	if err != nil {
 		return model.Series{}, err
@@ -248,6 +262,13 @@ func (w *watcher) check(ctx context.Context, s repository.Check) (model.Series, 
 		return model.Series{}, model.Errorf(model.CodeInternal, "the check has reported nothing")
 	}
 	return *found, nil
+}
+
+func (w *watcher) location() repository.Location {
+	l, _ := w.Store.State().Leadership(w.cluster.Name)
+	return repository.Location{
+		AccessFile: w.pg.RepositoryFile(w.repository.Name), Path: w.cluster.RepositoryPath(l.SystemID),
+	}
 }
 
 // recordDamage stores the result of a full check, if it is news.

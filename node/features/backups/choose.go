@@ -101,8 +101,14 @@ func trusting(e model.SeriesEntry, id string) model.SeriesEntry {
 }
 
 // selectSeries returns the series that have the UID and the backup that target names, if any, with only that backup.
+// One that is set aside must be named, by its UID or by a backup that was taken on it.
 func selectSeries(history []model.SeriesEntry, target model.Clone) (selected []model.SeriesEntry) {
 	for _, e := range history {
+		hasTaken := target.Backup != "" && (e.Branch == nil || slices.Contains(e.Branch.Backups, target.Backup))
+		if e.IsSetAside() && target.UID == "" && !hasTaken {
+			continue
+		}
+
 		if i := slices.IndexFunc(e.Backups, func(b model.BaseBackup) bool { return b.ID == target.Backup }); i >= 0 {
 			e.Backups = e.Backups[i : i+1]
 		} else if target.Backup != "" {
@@ -221,7 +227,9 @@ func (c choice) use(origin *model.Origin) string {
 	origin.FallbackBackup = c.fallbackBackup
 
 	text := fmt.Sprintf("backup %s of %s (%s", c.backup.ID, c.Cluster, model.FormatBytes(c.backup.Size))
-	if !c.Current() {
+	if c.IsSetAside() {
+		text += fmt.Sprintf(", in series %s, which is not in the history of its present data", c.UID)
+	} else if !c.Current() {
 		text += fmt.Sprintf(", PostgreSQL %d in %s, from before %s at %s",
 			c.Version, c.Repository.URL, c.EndedBy.Describe(), formatTime(c.Ended))
 	} else if c.RepositoryName == model.SecondRepository {

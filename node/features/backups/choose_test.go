@@ -220,3 +220,30 @@ func TestMonthlyBackupOutlivesItsSeries(t *testing.T) {
 		t.Errorf("after its time, %+v remain with %+v", last.Backups, last.Expiry)
 	}
 }
+
+func TestSetAsideSeriesAreChosenOnlyByName(t *testing.T) {
+	aside := seriesOfDays("a", model.EndedBySetAside, 9, 2, 8)
+	aside.UID = "a-aside-x"
+	aside.Branch = &model.Branch{Backups: []string{"a08"}}
+	history := []model.SeriesEntry{seriesOfDays("a", "", 22, 20), aside}
+
+	for name, c := range map[string]struct {
+		target model.Clone
+		want   string // UID
+	}{
+		"latest":               {model.Clone{}, "a"},
+		"a time that it has":   {model.Clone{Time: onDay(5)}, ""},
+		"a backup it borrowed": {model.Clone{Backup: "a02"}, ""},
+		"its own backup":       {model.Clone{Backup: "a08"}, aside.UID},
+		"its UID":              {model.Clone{UID: aside.UID}, aside.UID},
+	} {
+		if chosen, err := choose(history, c.target); chosen.UID != c.want {
+			t.Errorf("%s: chose %q instead of %q: %v", name, chosen.UID, c.want, err)
+		}
+	}
+
+	r := retention{history: history, policy: model.Backup{Keep: 1}}
+	if _, expired := r.expire(aside, onDay(400)); expired {
+		t.Error("a later backup has displaced it")
+	}
+}

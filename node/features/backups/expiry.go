@@ -93,11 +93,15 @@ func (a *Agent) expireSeries(ctx context.Context, state *raftstore.State, e mode
 	stillWritten := slices.ContainsFunc(c.Status.Data.Unarchived, func(w model.UnarchivedWAL) bool {
 		return w.UID == e.UID && w.Error == ""
 	})
-	later, settled := laterBackups(state.History(e.Cluster, e.Team), e)
+	history := state.History(e.Cluster, e.Team)
+	later, settled := laterBackups(history, e)
+	isShared := checkNoBranch(history, e) != nil
 	switch {
-	case e.Expiry == nil && !expired && !stillWritten:
+	case e.Expiry == nil && !expired && e.Branch != nil: // the series has the verdicts on its files
+		return expiryInterval, nil
+	case e.Expiry == nil && (!expired || isShared) && !stillWritten:
 		return a.readBackEarlier(ctx, state, e)
-	case stillWritten, !settled, checkUnused(state, e) != nil:
+	case stillWritten, !settled, isShared, checkUnused(state, e) != nil:
 		return heldInterval, nil
 	case e.Expiry == nil:
 		_, err := a.Store.Apply(ctx, raftstore.UpdateSeries{Entry: next})
@@ -146,9 +150,13 @@ func (a *Agent) expireSeries(ctx context.Context, state *raftstore.State, e mode
 		return pollInterval, err
 	}
 	if update.Forget && hadBackups {
+		what := fmt.Sprintf("the backups from before %s at %s", e.EndedBy.Describe(), formatTime(e.Ended))
+		if e.IsSetAside() {
+			what = "series " + e.UID + ", which was set aside"
+		}
 		a.RecordEvent(model.Event{
 			Severity: model.SeverityInfo, Cluster: e.Cluster, Host: a.Host, Kind: model.EventBackupExpired,
-			Message: fmt.Sprintf("deleted the backups from before %s at %s", e.EndedBy.Describe(), formatTime(e.Ended)),
+			Message: "deleted " + what,
 		})
 	}
 	return pollInterval, nil

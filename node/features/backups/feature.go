@@ -32,6 +32,7 @@ func New(env feature.Env, offline bool) feature.Feature {
 	scheduler := Scheduler{Store: env.Store, LiveStatus: env.LiveStatus}
 	replacer := &Replacer{Store: env.Store, Peers: env.Peers, LiveStatus: env.LiveStatus}
 	builder := &Builder{Agent: agent, NewBuild: env.Postgres.NewBuild}
+	witness := NewWitness(agent)
 	clones := &LiveClones{Store: env.Store}
 
 	return feature.Feature{
@@ -52,6 +53,7 @@ func New(env feature.Env, offline bool) feature.Feature {
 			agent.ReadBackController(),
 			drainer.Controller(),
 			windows.Controller(),
+			witness.Controller(),
 		},
 		LeaderControllers: []service.Controller{
 			scheduler.Controller(),
@@ -77,6 +79,7 @@ func New(env feature.Env, offline bool) feature.Feature {
 			PrepareRestore:   agent.Restore,
 			PrepareRebuild:   agent.Rebuild,
 			OnUnarchived:     drainer.Wake,
+			Archived:         witness.Archived,
 			CloneAddresses:   clones.Addresses,
 			SourceRepository: agent.OriginAccess,
 			SourceGroups: func(c *model.Cluster) []uint32 {

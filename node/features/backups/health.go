@@ -32,6 +32,8 @@ var (
 		"Commits have not reached a repository within maxDataLoss.")
 	codeArchiveIncomplete = problems.Declare("archive-incomplete",
 		"A stopped or former primary has failed to archive its WAL.")
+	codeSecondWriter = problems.Declare("second-writer",
+		"A repository has WAL that the primary has not written: from a copy of the cluster, or from before a revert.")
 	codeLastWALPending = problems.Declare("last-wal-pending",
 		"The last WAL of a stopped cluster is being archived.")
 	codeLastWALUnconfirmed = problems.Declare("last-wal-unconfirmed",
@@ -62,7 +64,7 @@ func healthRules() health.Rules {
 			health.StageCopies:      checkStoredBackups,
 			health.StagePrimary:     checkArchiving,
 			health.StageStopped:     checkStoppedPrimary,
-			health.StageAlways:      checkUnarchived,
+			health.StageAlways:      checkLeftFiles,
 		},
 		Describe: describeStatus,
 	}

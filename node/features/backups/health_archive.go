@@ -22,6 +22,9 @@ func checkArchive(h *health.Check) {
 	if live := h.LiveOf(primary.Incarnation); live.ArchiveError != "" {
 		hint := health.RepositoryHint(live.ArchiveErrorReasons, h.Cluster.Spec.Backup.Repository, h.Cluster.Owner(),
 			"on host "+primary.Host, "the PostgreSQL user")
+		if h.Cluster.ForeignWAL() != nil && slices.Contains(live.ArchiveErrorReasons, model.ErrSecondWriter) {
+			hint = "run " + setAsideCommand(h.Cluster.Name)
+		}
 		h.Add(api.Problem{
 			Code:     codeArchiveFailing,
 			Level:    api.LevelDegraded,
@@ -70,6 +73,9 @@ func checkRepository(h *health.Check, r model.ClusterRepository) {
 	reasons := slices.Concat(live.ArchiveErrorReasons, live.Repository.Reasons)
 	p.Hint = health.RepositoryHint(reasons, spec.Repository, h.Cluster.Owner(),
 		"on host "+primary.Host, "the PostgreSQL user")
+	if r.State.Foreign != nil && slices.Contains(reasons, model.ErrSecondWriter) {
+		p.Hint = "run " + setAsideCommand(h.Cluster.Name)
+	}
 	if live.Repository.Error != "" && live.ArchiveError == "" {
 		p.Code = codeRecoveryWindowUnverified
 		p.Message = "the recovery window cannot be verified"
@@ -134,6 +140,35 @@ func windowNotesOf(c *model.Cluster, r model.ClusterRepository) (notes []string)
 			n, len(series.Backups), unusable[n-1].ID, unusable[n-1].Verdict().Reason))
 	}
 	return notes
+}
+
+func checkLeftFiles(h *health.Check) {
+	eachRepository(h, checkSecondWriter)
+	checkUnarchived(h)
+}
+
+// checkSecondWriter reports the files in a repository that are not in the primary's history.
+func checkSecondWriter(h *health.Check, r model.ClusterRepository) {
+	if !needsSetAside(r.State) {
+		return
+	}
+
+	name := h.Cluster.Name
+	p := api.Problem{
+		Code:    codeSecondWriter,
+		Level:   api.LevelDegraded,
+		Concern: api.ConcernOther,
+		Message: "another copy of " + name + " has written to the repository, or its hosts were reverted; backups wait",
+		Reason:  name + " lacks " + r.State.Foreign.String(),
+		Hint: "stop any copy, and set its files aside; that deletes nothing, and prints the command " +
+			"that reads those commits in a clone",
+		Command:       health.Command("backup", "set-aside", name),
+		NeedsOperator: true,
+	}
+	if request := r.State.SetAside; request != nil && request.Error != "" {
+		p.Reason += "; setting that aside has failed: " + request.Error
+	}
+	h.Add(p)
 }
 
 // checkUnarchived reports the WAL that stopped and former primaries have failed to archive.

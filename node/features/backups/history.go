@@ -96,7 +96,8 @@ func describeSeries(state *raftstore.State, earlier []model.SeriesEntry) []api.B
 	for _, e := range earlier {
 		retention := retentionOf(state, e)
 		passed, holds := retention.passed(e, time.Now())
-		if err := checkUnused(state, e); passed > 0 && err != nil {
+		err := cmp.Or(checkUnused(state, e), checkNoBranch(state.History(e.Cluster, e.Team), e))
+		if passed > 0 && err != nil {
 			holds = append(holds, model.Hold{Backup: e.Backups[0].ID, WAL: true, Reason: model.AsError(err).Message})
 		}
 		all = append(all, api.BackupSeries{
@@ -208,7 +209,8 @@ func (l lineage) cloneAt(name string, target model.Clone) *model.Cluster {
 
 	clone := manifest.CloneOf(*l.cluster, name, target)
 	clone.Status.Upgrade = nil
-	if err == nil && chosen.Version != clone.Spec.Version && (target.HasTarget() || target.Backup != "") {
+	isPast := target.HasTarget() || target.Backup != "" || target.UID != ""
+	if err == nil && chosen.Version != clone.Spec.Version && isPast {
 		clone.Spec.Version = chosen.Version
 		clone.Spec.Parameters = chosen.Spec.Parameters
 		clone.Status.Tuned = chosen.Tuned
@@ -238,11 +240,15 @@ func (h handlers) prune(w http.ResponseWriter, r *http.Request) error {
 	}
 
 	selected := slices.DeleteFunc(l.earlier(), func(e model.SeriesEntry) bool {
-		return (!request.Before.IsZero() && e.Ended.After(request.Before)) || e.Revision == 0 // a follower writes to it
+		isSpared := !request.Before.IsZero() && e.Ended.After(request.Before)
+		return isSpared || cmp.Or(request.Series, e.UID) != e.UID || e.Revision == 0 // a follower writes to it
 	})
 	var commands []raftstore.Command
 	for _, e := range selected {
 		if err := checkUnused(view.State, e); err != nil {
+			return err
+		}
+		if err := checkNoBranch(without(l.history, selected), e); err != nil {
 			return err
 		}
 
@@ -265,6 +271,13 @@ func (h handlers) prune(w http.ResponseWriter, r *http.Request) error {
 		}
 	}
 	return server.WriteJSON(w, out.Meta, out)
+}
+
+// without returns the series of a history that are not among others.
+func without(history, others []model.SeriesEntry) []model.SeriesEntry {
+	return slices.DeleteFunc(slices.Clone(history), func(e model.SeriesEntry) bool {
+		return slices.ContainsFunc(others, func(o model.SeriesEntry) bool { return o.UID == e.UID })
+	})
 }
 
 // resolveSource completes the origin of a clone, and describes where its data will come from.
@@ -293,6 +306,9 @@ func resolveSource(state *raftstore.State, caller model.Caller, wanted *model.Cl
 			target.Cluster)
 	case target.Thin:
 		return planCopy(l.cluster, l.cluster.Generation(leadership, nil), wanted)
+	case !known && l.cluster != nil && !wanted.Spec.Backup.Enabled():
+		return "", model.Errorf(model.CodeNotFound, "cluster %s has no backup in series %.80s", target.Cluster, target.UID).
+			At("spec.clone.uid").WithHint("see pgctl backup list %s", target.Cluster)
 	case !known && (caller.Team != "" || !wanted.Spec.Backup.Enabled()):
 		return "", model.Errorf(model.CodeNotFound, "cluster %s does not exist", target.Cluster).At("spec.clone.cluster").
 			WithHint("to restore it from a repository, set spec.pgctl.backup and use credentials without a team")

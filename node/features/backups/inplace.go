@@ -18,6 +18,7 @@ import (
 // restore plans a restore in place or its undoing and, unless it is a dry run, leaves it to the [Replacer].
 func (h handlers) restore(w http.ResponseWriter, r *http.Request, request api.RestoreRequest) error {
 	server.SetAuditDetail(r.Context(), request)
+	awaitRediscovery(r.Context(), h.store, r.PathValue("name"))
 	view, err := server.CurrentView(r.Context(), request.Undo)
 	if err != nil {
 		return err
@@ -120,7 +121,7 @@ func planRestore(
 		err = c.CheckNotMigrating("restore")
 	case c.Spec.Standby.Enabled():
 		err = model.Errorf(model.CodeRefused, "%s is a standby cluster, which has no backups of its own", c.Name)
-	case request.Undo && (target.HasTarget() || target.Backup != ""):
+	case request.Undo && (target.HasTarget() || target.Backup != "" || target.UID != ""):
 		err = model.Invalid("undo", "cannot be combined with a target")
 	case request.Undo && request.UseStandby:
 		err = model.Invalid("undo", "cannot be combined with useStandby")
@@ -149,21 +150,36 @@ func chooseOwn(state *raftstore.State, c *model.Cluster, origin *model.Origin) (
 		return "", err
 	}
 
+	history := state.History(c.Name, c.Team)
+	wantsLatest := !origin.Clone.HasTarget() && origin.Clone.Backup == "" && origin.Clone.UID == ""
+	if latest, found := forgottenSeries(history); found && wantsLatest && isHeld(state, c.Name) {
+		origin.Clone.UID = latest.UID
+	}
+
 	// Blocks that a backup lacks may be in the cluster's own files, or belong to another table.
 	target := origin.Clone
 	target.Salvage = true
-	chosen, err := chooseFor(state.History(c.Name, c.Team), target, c.Spec.Version)
+	chosen, err := chooseFor(history, target, c.Spec.Version)
 	switch {
 	case err != nil:
 		return "", err
 	case chosen.Version != c.Spec.Version:
 		return "", model.Errorf(model.CodeRefused, "at the target, %s had PostgreSQL %d instead of %d",
 			c.Name, chosen.Version, c.Spec.Version).
-			WithHint("restore it as a new cluster of PostgreSQL %d with pgctl clone %s NEW-CLUSTER", chosen.Version, c.Name)
+			WithHint("restore it as a new cluster of PostgreSQL %d with %s", chosen.Version,
+				cloneCommand(chosen.SeriesEntry))
 	case chosen.OSUser != c.Status.OSUser:
 		origin.SourceUser = &chosen.OSUser
 	}
 	return chosen.use(origin), nil
+}
+
+// cloneCommand returns the command that restores a series as a new cluster, apart from the target.
+func cloneCommand(e model.SeriesEntry) string {
+	if e.IsSetAside() {
+		return api.CloneSeriesCommand(e.Cluster, e.UID)
+	}
+	return "pgctl clone " + e.Cluster + " NEW-CLUSTER"
 }
 
 // planReplacement decides where the new data is built, completes pending with that, and returns the steps.

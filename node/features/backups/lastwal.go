@@ -36,6 +36,8 @@ func lastWALOf(state *raftstore.State, origin *model.Origin) lastWAL {
 	case !series.Current():
 		stopped := series.EndedBy == model.EndedByPurge || series.EndedBy == model.EndedByRestore
 		w.complete = series.Complete || sources[len(sources)-1].Complete || (len(w.left) == 0 && !stopped)
+	case isHeld(state, source.Name): // no instance is going to archive
+		w.complete = true
 	case isRunning(&source):
 		w.running = true
 	default:

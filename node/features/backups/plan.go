@@ -188,6 +188,7 @@ func targetOf(cluster string, t api.RecoveryTarget) (target model.Clone, err err
 		target, err = model.ParseChangeID(t.Before)
 	}
 	target.Cluster = cluster
+	target.UID = t.Series
 	target.Backup = t.Backup
 	target.Salvage = t.Salvage
 	return target, err

@@ -27,6 +27,7 @@ func (a *Agent) Rebuild(
 			Location: repository.Location{AccessFile: pg.OriginFile(), Path: c.RepositoryPath(l.SystemID)},
 			Target:   model.Clone{Cluster: c.Name, Backup: from.Backup},
 			Archived: series.Archived,
+			Trusted:  series.Foreign.Trust(),
 		},
 		Layout: restore.Layout{Incarnation: pg.Incarnation, Seed: pg.Seed()},
 	}

@@ -88,8 +88,11 @@ func (r *Replacer) begin(ctx context.Context, state *raftstore.State, c *model.C
 
 	stop := true
 	refusal := ""
+	held := isHeld(state, c.Name) // then there is no primary to wait for
 	if c.Status.Restore.Origin != nil {
-		stop, refusal = mayStop(c, r.LiveStatus(c.Name), waited)
+		if !held {
+			stop, refusal = mayStop(c, r.LiveStatus(c.Name), waited)
+		}
 		if stop {
 			stop, refusal = mayReach(state, c, waited)
 		}
@@ -112,7 +115,7 @@ func (r *Replacer) begin(ctx context.Context, state *raftstore.State, c *model.C
 	switch {
 	case len(next.Builds) == 0:
 		next.Stopping = true
-	case !next.Origin.Clone.HasTarget() && isRunning(c) && c.Flushed() < c.Revision:
+	case !next.Origin.Clone.HasTarget() && isRunning(c) && !held && c.Flushed() < c.Revision:
 		return r.giveUp(ctx, state, c, "no primary has archived the latest WAL; repeat the command, or choose a target")
 	default:
 		next.Building = true

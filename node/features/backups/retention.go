@@ -44,7 +44,7 @@ type retention struct {
 // retentionOf returns the retention of the history that has e. First and second repositories each have their own.
 func retentionOf(state *raftstore.State, e model.SeriesEntry) retention {
 	r := retention{history: slices.DeleteFunc(state.History(e.Cluster, e.Team), func(other model.SeriesEntry) bool {
-		return other.RepositoryName != e.RepositoryName
+		return other.RepositoryName != e.RepositoryName || (other.IsSetAside() && other.UID != e.UID)
 	})}
 	c, _ := state.Cluster(e.Cluster)
 	if last := r.history[0]; isPurged(state, e) || !c.Spec.Backup.Of(e.RepositoryName).Enabled() {
@@ -78,6 +78,10 @@ func (r retention) expire(e model.SeriesEntry, now time.Time) (model.SeriesEntry
 	}
 
 	isOver := !r.until.IsZero() && now.After(r.until)
+	if isEvidence(e) && !isOver {
+		return e, false
+	}
+
 	n, holds := r.passed(e, now)
 	longTerm := repository.LongTerm(e.Backups, r.policy, now)
 	var spared []string
@@ -102,11 +106,17 @@ func (r retention) expire(e model.SeriesEntry, now time.Time) (model.SeriesEntry
 	return withExpiry(e, n, spared, dumps), expired || len(dumps) > 0 || onlyWAL
 }
 
+// isEvidence reports whether a series may have commits that the cluster has lost. No later backup displaces it.
+func isEvidence(e model.SeriesEntry) bool { return e.IsSetAside() || e.Foreign != nil }
+
 // passed returns how many of the oldest backups of e the retention has passed, and the hold of the history's last
 // proven backup if it has passed that. While the hold includes WAL, the count ends before it.
 func (r retention) passed(e model.SeriesEntry, now time.Time) (n int, holds []model.Hold) {
 	if !r.until.IsZero() && now.After(r.until) {
 		return len(e.Backups), nil
+	}
+	if isEvidence(e) {
+		return 0, nil
 	}
 
 	var proven model.BaseBackup
@@ -198,6 +208,18 @@ func laterBackups(history []model.SeriesEntry, e model.SeriesEntry) (ids []strin
 		settled = settled && (len(later) > 0 || !other.Current())
 	}
 	return ids, settled
+}
+
+// checkNoBranch returns an error if history has a branch that shares files with the series e.
+func checkNoBranch(history []model.SeriesEntry, e model.SeriesEntry) error {
+	for _, other := range history {
+		uid, branch := model.CutBranchUID(other.UID)
+		if branch != "" && uid == e.UID && other.Repository.SameLocation(e.Repository) {
+			return model.Errorf(model.CodeRefused, "series %s, which was set aside, needs its files", other.UID).
+				WithHint("delete that with pgctl backup prune %s --series %s", e.Cluster, other.UID)
+		}
+	}
+	return nil
 }
 
 // checkUnused returns an error if something that is running may need the files of the earlier series e.

@@ -39,6 +39,10 @@ func routes(store server.Store, peers *peer.Client, live func(cluster string) []
 			ID: "createLogicalBackup", Summary: "Start a logical backup", Response: api.OperationResult{},
 			Params: []string{server.DryRunDoc},
 		}},
+		{Method: "POST", Path: "/set-aside", Role: model.Operator, Handler: h.setAside, Doc: server.Doc{
+			ID: "setAsideBackups", Summary: "Start setting aside what a second writer has left in the repositories",
+			Response: api.ChangeResult{}, Params: []string{server.DryRunDoc},
+		}},
 		{Method: "POST", Path: "/restore", Role: model.Operator, Handler: server.WithBody(h.restore), Doc: server.Doc{
 			ID: "restoreCluster", Summary: "Plan, start, cancel or undo a restore in place", Request: api.RestoreRequest{},
 			Response: api.RestorePlan{},
@@ -148,6 +152,9 @@ func (h handlers) submit(kind model.OperationKind) server.HandlerFunc {
 			return model.Errorf(model.CodeRefused, "cluster %s is stopped", c.Name)
 		case c.Spec.Standby.Enabled():
 			return model.Errorf(model.CodeRefused, "%s is a standby cluster; its backups begin once it is promoted", c.Name)
+		}
+		if err := checkSoleWriter(c.Name, c.Repository(op.Repository)); err != nil && kind != model.OpDump {
+			return err
 		}
 		if out, holds := deletionHolds(state, &c, op); holds {
 			server.SetUnchanged(r.Context())

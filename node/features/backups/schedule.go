@@ -150,6 +150,9 @@ func (v view) decide() (op model.Operation, again time.Duration) {
 		return op.Cancel("the cluster no longer has a repository"), pollInterval
 	case !isRunning(v.cluster):
 		return op.Cancel("the cluster was stopped"), pollInterval
+	case needsSetAside(r.State) && op.Kind != model.OpDump:
+		return op.Fail(checkSoleWriter(v.cluster.Name, r)), pollInterval
+	case r.State.Foreign != nil && op.Kind != model.OpDump && op.Instance == "": // it is about to be set aside
 	case op.Instance == "":
 		op.Instance = v.assign(r, op)
 		if op.Instance == "" {
@@ -224,7 +227,8 @@ func (v view) start(r model.ClusterRepository, kind model.OperationKind, extra b
 
 	mustWait := func(o model.Operation) bool { return o.Active() && kind.During(o.Kind) != model.AdmitAlongside }
 	isBusy := slices.ContainsFunc(v.operations, mustWait) || v.cluster.CheckNoOwnerChange() != nil
-	if op.Instance == "" || v.mayNotArchive(r) || isBusy {
+	isContested := r.State.Foreign != nil && kind != model.OpDump
+	if op.Instance == "" || v.mayNotArchive(r) || isBusy || isContested {
 		return model.Operation{}
 	}
 	return op

@@ -119,7 +119,7 @@ func (t *attempt) relist(ctx context.Context, canceled model.Operation) error {
 // withLists returns the backup state with the lists that a job has reported.
 func withLists(s model.BackupState, result repository.Lists) model.BackupState {
 	if all := result.Catalog; all != nil {
-		s.Backups = keepDamage(all[max(0, len(all)-maxListed):], s.Backups)
+		s.Backups = s.Foreign.Without(keepDamage(all[max(0, len(all)-maxListed):], s.Backups))
 	}
 	if all := result.Dumps; all != nil {
 		s.Dumps = all[max(0, len(all)-maxListedDumps):]
@@ -460,11 +460,27 @@ func (t *attempt) create(
 		return result, err
 	}
 
+	if catalog := t.expire(ctx, pg, at, keepWAL, result); catalog != nil {
+		result.Catalog = catalog
+	}
+	return result, nil
+}
+
+// expire applies the retention after a backup was created. It returns the catalog, or nil if that is unknown.
+func (t *attempt) expire(
+	ctx context.Context, pg *control.Handle, at repository.Location, keepWAL model.LSN,
+	created repository.CatalogUpdate,
+) []model.BaseBackup {
 	state := t.Store.State()
-	stored, _ = state.Cluster(t.cluster.Name)
+	stored, _ := state.Cluster(t.cluster.Name)
 	latest := currentSeries(state, &stored, stored.Repository(t.repository.Name))
+	l, _ := state.Leadership(stored.Name)
+	if hasStranger(created.Catalog, append(backupIDs(latest.Backups), created.Backup), &l) {
+		return nil
+	}
+
 	expire := repository.Expire{
-		Location: at, Policy: policy, KeepWAL: keepWAL, Gaps: latest.Gaps,
+		Location: at, Policy: t.repository.Spec, KeepWAL: keepWAL, Gaps: latest.Gaps,
 		Checked:  repository.Checked(latest.Backups),
 		Restores: append(restoreHolds(state, stored.Name, latest), salvageHolds(latest.Backups)...),
 	}
@@ -480,10 +496,7 @@ func (t *attempt) create(
 			Kind: model.EventBackupExpiryFailed, Message: "failed to delete expired backups: " + model.Message(err),
 		})
 	}
-	if expiry.Catalog != nil {
-		result.Catalog = expiry.Catalog
-	}
-	return result, nil
+	return expiry.Catalog
 }
 
 // hasDamagedPacks reports whether a check or drill has found damage among the blocks that a new backup would share.

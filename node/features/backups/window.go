@@ -522,6 +522,13 @@ func (w *watcher) store(ctx context.Context, stalled bool) error {
 
 // commit stores a backup state that was derived from the current one, unless the watcher has been superseded.
 func (w *watcher) commit(ctx context.Context, next model.BackupState, events ...model.Event) error {
+	return w.commitWith(ctx, next, events)
+}
+
+// commitWith is like commit, with further commands.
+func (w *watcher) commitWith(
+	ctx context.Context, next model.BackupState, events []model.Event, commands ...raftstore.Command,
+) error {
 	state := w.Store.State()
 	i, _ := state.Instance(w.instance.Name)
 	l, _ := state.Leadership(w.cluster.Name)
@@ -529,9 +536,7 @@ func (w *watcher) commit(ctx context.Context, next model.BackupState, events ...
 		return model.Errorf(model.CodeConflict, "%s no longer writes to that repository", w.instance.Name)
 	}
 
-	commands := []raftstore.Command{
-		raftstore.SetBackups{Cluster: w.cluster.Name, Repository: w.repository.Name, State: next},
-	}
+	commands = append(commands, raftstore.SetBackups{Cluster: w.cluster.Name, Repository: w.repository.Name, State: next})
 	if len(events) > 0 {
 		commands = append(commands, raftstore.RecordEvents{Events: events})
 	}

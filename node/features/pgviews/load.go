@@ -313,7 +313,7 @@ func marks(state *raftstore.State, c *model.Cluster, from, to time.Time) []pgvie
 	}
 	for _, series := range state.History(c.Name, c.Team) {
 		for _, b := range series.Backups {
-			if series.ClusterID == c.ID {
+			if series.ClusterID == c.ID && !series.IsSetAside() {
 				add(b.Finished, "backup", fmt.Sprintf("backup %s of %s has ended", b.ID, b.Instance))
 			}
 		}
