@@ -466,10 +466,16 @@ var (
 		"A gossip message was refused.")
 	EventHostDrained = declareEvent("host.drained",
 		"A host is being drained of its instances.")
+	EventHostDuplicated = declareEvent("host.duplicated",
+		"Two machines report as one host.")
 	EventHostOvercommitted = declareEvent("host.overcommitted",
 		"A host takes an instance that it has no room for, to replace a lost one.")
+	EventHostRenumbered = declareEvent("host.renumbered",
+		"A host has a new address.")
 	EventHostUndrained = declareEvent("host.undrained",
 		"A host accepts instances again.")
+	EventHostUnique = declareEvent("host.unique",
+		"Only one machine reports as a host again.")
 	EventKeyRotated = declareEvent("key.rotated",
 		"A key or the intermediate CA of the installation is replaced.")
 	EventServerJoinFailed = declareEvent("server.join_failed",

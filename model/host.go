@@ -37,6 +37,9 @@ type Host struct {
 	Boot      string `json:"boot,omitempty"`
 	Rebooting bool   `json:"rebooting,omitempty"`
 
+	// Duplicate is the IP address of a second machine that reports as this host, such as a clone. It may equal Address.
+	Duplicate string `json:"duplicate,omitempty"`
+
 	EnforcingPools []string `json:"enforcingPools,omitempty"` // those of Pools that enforce the sizes of volumes
 
 	// ForeignPorts are the TCP ports on which other programs listen, sorted, without system and ephemeral ones.
@@ -44,6 +47,14 @@ type Host struct {
 
 	// ClosedPAM lists the files and directories of the PAM module whose modes keep PostgreSQL out.
 	ClosedPAM []string `json:"closedPam,omitempty"`
+}
+
+// DescribeDuplicate says which machines report as h. Duplicate must be set.
+func (h *Host) DescribeDuplicate() string {
+	if h.Duplicate == h.Address {
+		return "two machines report as host " + h.Name + ", both from " + h.Address
+	}
+	return "two machines report as host " + h.Name + ", from " + h.Address + " and from " + h.Duplicate
 }
 
 // PostgresVersion is a PostgreSQL installation on a host.

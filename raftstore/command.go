@@ -66,6 +66,8 @@ var kinds = map[string]Command{
 	"host.put":             PutHost{},
 	"host.drain":           DrainHost{},
 	"host.disks":           ReportDisks{},
+	"host.duplicate":       ReportDuplicate{},
+	"host.renumber":        RenumberHost{},
 	"host.reboot":          PlanReboot{},
 	"host.remove":          RemoveHost{},
 	"leadership.set":       SetLeadership{},

@@ -21,7 +21,7 @@ const (
 	opApply   = 'a' // payload: a unit; response: its index
 	opRead    = 'r' // response: the index that a linearizable read must wait for
 	opServers = 's' // response: []ServerInfo as JSON
-	opStatus  = 'w' // response: ServerStatus as JSON
+	opStatus  = 'w' // payload: the caller as a Peer; response: ServerStatus; both as JSON
 
 	opOK        = '+'
 	opError     = '-' // errorResponse as JSON

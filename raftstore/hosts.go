@@ -1,6 +1,8 @@
 package raftstore
 
 import (
+	"cmp"
+
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -8,8 +10,8 @@ const maxHostName = 128
 
 var hostsTable = newTable("hosts", func(h *model.Host) string { return h.Name })
 
-// PutHost registers or updates a host. It preserves the fields set by DrainHost and, until the host has
-// booted again, by PlanReboot.
+// PutHost registers or updates a host. It preserves the fields set by DrainHost and ReportDuplicate and, until the host
+// has booted again, by PlanReboot.
 type PutHost struct {
 	Host model.Host `json:"host"`
 }
@@ -23,8 +25,10 @@ func (c PutHost) apply(t *tx) error {
 	next.Revision = t.index
 	next.Drained = false
 	next.Rebooting = false
+	next.Duplicate = ""
 	if old := find[model.Host](t, hostsTable, next.Name); old != nil {
 		next.Drained = old.Drained
+		next.Duplicate = old.Duplicate
 		next.Rebooting = old.Rebooting && old.Boot == next.Boot
 	}
 
@@ -32,6 +36,79 @@ func (c PutHost) apply(t *tx) error {
 	t.touch(HostsTopic)
 	t.touch(HostTopic(next.Name))
 	return nil
+}
+
+// RenumberHost precedes a host's own PutHost, and does nothing unless that changes its address. It then revokes the
+// host's earlier certificates, so that a machine that was left at the old address cannot take the host back.
+type RenumberHost struct {
+	Name        string `json:"name"`
+	Address     string `json:"address"`
+	Certificate string `json:"certificate"` // fingerprint of the one that the host uses now
+}
+
+func (c RenumberHost) check() error {
+	return cmp.Or(checkName("name", c.Name, maxHostName), checkFingerprint(c.Certificate))
+}
+
+func (c RenumberHost) allowedFor(_ *State, host string) bool { return c.Name == host }
+
+func (c RenumberHost) apply(t *tx) error {
+	old := find[model.Host](t, hostsTable, c.Name)
+	if old == nil || old.Address == c.Address {
+		return nil
+	}
+
+	inUseSince := t.index + 1
+	if known := find[Certificate](t, certificatesTable, c.Certificate); known != nil {
+		inUseSince = known.Since
+	}
+	t.revokeHostCertificates(c.Name, inUseSince)
+
+	return RecordEvents{[]model.Event{{
+		Severity: model.SeverityInfo,
+		Host:     c.Name,
+		Kind:     model.EventHostRenumbered,
+		Message:  c.Name + " has moved from " + old.Address + " to " + c.Address,
+	}}}.apply(t)
+}
+
+// ReportDuplicate sets or clears the address of a second machine that reports as a host. It fails with CodeNotFound if
+// the host does not exist.
+type ReportDuplicate struct {
+	Name    string `json:"name"`
+	Address string `json:"address,omitempty"`
+}
+
+func (c ReportDuplicate) check() error { return checkName("name", c.Name, maxHostName) }
+
+func (c ReportDuplicate) apply(t *tx) error {
+	old := find[model.Host](t, hostsTable, c.Name)
+	if old == nil {
+		return model.Errorf(model.CodeNotFound, "host %s does not exist", c.Name)
+	}
+	if old.Duplicate == c.Address {
+		return nil
+	}
+
+	next := *old
+	next.Duplicate = c.Address
+	next.Revision = t.index
+	t.put(hostsTable, &next)
+	t.touch(HostsTopic)
+	t.touch(HostTopic(next.Name))
+
+	e := model.Event{
+		Severity: model.SeverityError,
+		Host:     c.Name,
+		Kind:     model.EventHostDuplicated,
+		Message:  next.DescribeDuplicate() + "; see pgctl explain duplicate-host",
+	}
+	if c.Address == "" {
+		e.Severity = model.SeverityInfo
+		e.Kind = model.EventHostUnique
+		e.Message = "only one machine reports as host " + c.Name + " again"
+	}
+	return RecordEvents{[]model.Event{e}}.apply(t)
 }
 
 // PlanReboot sets or clears a host's Rebooting flag. Its instances are not replaced while that is set.

@@ -27,6 +27,7 @@ const (
 type ServerStatus struct {
 	Name        string       `json:"name"`
 	Incarnation string       `json:"incarnation"`
+	Address     string       `json:"address"` // host:port
 	Generation  uint64       `json:"generation"`
 	Empty       bool         `json:"empty"`     // it has neither a log nor a snapshot
 	HasLeader   bool         `json:"hasLeader"` // it is, or is in contact with, the Raft leader
@@ -52,6 +53,7 @@ func (s *Store) Status() (ServerStatus, error) {
 	return ServerStatus{
 		Name:        s.name,
 		Incarnation: self.Incarnation,
+		Address:     s.address,
 		Generation:  self.Generation,
 		Empty:       s.raft.LastIndex() == 0,
 		HasLeader:   leader != "",
@@ -92,7 +94,8 @@ func (s *Store) query(ctx context.Context, address string, op byte, into any) er
 	}
 	results := make(chan result, 1)
 	deliver := func(response []byte, err error) { results <- result{response, err} }
-	if err := s.clients.send(ctx, address, op, nil, deliver); err != nil {
+	caller, _ := json.Marshal(Peer{Name: s.name, Address: s.address}) // strings only: cannot fail
+	if err := s.clients.send(ctx, address, op, caller, deliver); err != nil {
 		return fmt.Errorf("%s is unreachable", address)
 	}
 

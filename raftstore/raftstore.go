@@ -139,7 +139,7 @@ func Open(c Config) (*Store, error) {
 	s.transport.start()
 	s.start(s.trackLeadership, s.expediteElections, s.proposeBatches, s.deliverResults, s.announceCommits,
 		s.confirmReads, s.snapshotBySize, s.enforceRevocations, s.watchDisk,
-		func() { s.bootstrap(&c) }, func() { s.watchMembership(&c) })
+		func() { s.bootstrap(&c) }, func() { s.watchMembership(&c) }, func() { s.followMoves(&c) })
 	return s, nil
 }
 

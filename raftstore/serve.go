@@ -42,6 +42,11 @@ func (s *Store) serveProvenForward(conn net.Conn) {
 
 func (s *Store) handleRequest(f *framer, id uint64, op byte, payload []byte) {
 	if op == opServers || op == opStatus {
+		var caller Peer
+		if _, outside := s.dialer.group.authority.outsider(f.conn); !outside && json.Unmarshal(payload, &caller) == nil {
+			s.noteCaller(caller.Name, caller.Address)
+		}
+
 		own, err := s.Status()
 		data, _ := json.Marshal(own) // cannot fail
 		if op == opServers {

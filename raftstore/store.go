@@ -45,6 +45,7 @@ type Store struct {
 	leaderTerm   atomic.Uint64 // term in which this server is leader and has caught up, or 0
 	changes      chan struct{}
 	rumors       chan struct{} // see onRumor
+	callers      chan string   // see noteCaller
 	watchers     broadcast
 	waiting      chan *pendingUnit
 	proposed     chan *proposal
@@ -77,6 +78,7 @@ func newStore(name string, t *tls.Config, log *slog.Logger, generations *generat
 		excluded:  make(chan error, 1),
 		dead:      make(chan struct{}),
 		rumors:    make(chan struct{}, 1),
+		callers:   make(chan string, 8),
 		changes:   make(chan struct{}, 1),
 		waiting:   make(chan *pendingUnit, 4096),
 		proposed:  make(chan *proposal, maxProposals),
@@ -337,6 +339,7 @@ func (s *Store) Servers() ([]ServerInfo, error) {
 	_, leader := s.leaderWithID()
 	var all []ServerInfo
 	for _, m := range future.Configuration().Servers {
+		m.Address = s.transport.book.resolve(m.Address)
 		member := newServerInfo(m)
 		member.Leader = m.ID == leader
 		all = append(all, member)

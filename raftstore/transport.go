@@ -127,6 +127,7 @@ func setTCPTimeouts(conn net.Conn) {
 type transport struct {
 	net.Listener // closed by stop
 	advertise    string
+	book         addressBook
 	dialer       *dialer
 	tls          *tls.Config
 	handlers     map[byte]func(net.Conn)
@@ -181,6 +182,8 @@ func (t *transport) Addr() net.Addr { return advertisedAddr(t.advertise) }
 func (t *transport) Dial(a raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(t.ctx, timeout)
 	defer cancel()
+
+	a = t.book.resolve(a)
 	conn, err := t.dialer.dial(ctx, string(a), raftProtocol)
 	if err == nil {
 		t.dialer.rtt.observe(string(a), conn)

@@ -369,6 +369,15 @@ func summarizeFailures(bases []string, failures []error) error {
 		}
 	}
 
+	for _, err := range failures {
+		if e, ok := errors.AsType[x509.HostnameError](err); ok {
+			return model.Errorf(model.CodeUnauthorized, "the daemon at %s has a certificate for another address: %w",
+				e.Host, e).
+				WithHint("use that address; if the host has moved, change its address in hosts.yaml and run pgctl up " +
+					"(pgctl explain hosts-have-new-addresses)")
+		}
+	}
+
 	last := failures[len(failures)-1]
 	if _, ok := errors.AsType[*tls.CertificateVerificationError](last); ok {
 		return model.Errorf(model.CodeUnauthorized, "cannot verify the daemon's certificate: %w", last).At("ca").
@@ -388,6 +397,6 @@ func summarizeFailures(bases []string, failures []error) error {
 		lines = append(lines, err.Error())
 	}
 	return model.Errorf(model.CodeUnavailable, "cannot reach any daemon: %s", strings.Join(lines, "; ")).
-		WithHint("tried %s; check the address and that pgctl is running there (pgctl explain a-host-is-down)",
-			strings.Join(bases, ", "))
+		WithHint("tried %s; check the address and that pgctl is running there (pgctl explain a-host-is-down); "+
+			"if the hosts have new addresses, change them in hosts.yaml and run pgctl up", strings.Join(bases, ", "))
 }

@@ -176,6 +176,9 @@ func showHost(ctx context.Context, s *session, args []string) error {
 				{"last seen", formatLastSeen(h.HeartbeatAgeMs)},
 				{"instances", strings.Join(h.Instances, " ")},
 			}
+			if h.Duplicate != "" {
+				lines = append(lines, [2]string{"second machine", h.Duplicate})
+			}
 			for _, line := range append(lines, h.roomLines()...) {
 				fmt.Fprintf(w, "%s\t%s\n", line[0], orDash(line[1]))
 			}
@@ -196,8 +199,11 @@ func serverRole(h hostWithRoom) string {
 	return yesOrDash(h.Server)
 }
 
-// hostState returns the state of a host, or what has become of its disk.
+// hostState returns the state of a host, or what is wrong with its machine.
 func hostState(h hostWithRoom) string {
+	if h.Duplicate != "" {
+		return "duplicate-host"
+	}
 	if len(h.DiskFaults) > 0 {
 		return "disk-" + string(h.DiskFaults[0].State)
 	}

@@ -44,6 +44,7 @@ func (r Reporter) ClusterStatus(state *raftstore.State, c *model.Cluster) api.Cl
 	instances := pointers(state.Instances(c.Name))
 	var drained []string
 	var used []*model.Host
+	var duplicated []model.Host
 	disks := map[string][]model.DiskUsage{}
 	for _, i := range instances {
 		host, _ := state.Host(i.Host)
@@ -51,6 +52,9 @@ func (r Reporter) ClusterStatus(state *raftstore.State, c *model.Cluster) api.Cl
 		disks[i.Host] = state.Disks(i.Host)
 		if host.Drained {
 			drained = append(drained, host.Name)
+		}
+		if host.Duplicate != "" {
+			duplicated = append(duplicated, host)
 		}
 	}
 
@@ -73,6 +77,7 @@ func (r Reporter) ClusterStatus(state *raftstore.State, c *model.Cluster) api.Cl
 		DiskFaults:     diskFaults,
 		Settings:       state.SettingValue,
 		Drained:        drained,
+		Duplicated:     duplicated,
 		Followed:       followedBy(state, c),
 		Base:           base,
 		Unplaced:       unplacedReason(state, c),
@@ -167,8 +172,12 @@ func (h *handlers) installationStatus(state *raftstore.State) *api.InstallationS
 
 	hosts := h.Live.Hosts()
 	for host := range state.Hosts() {
+		isIdle := len(slices.Collect(state.InstancesOf(host.Name))) == 0
+		if host.Duplicate != "" && isIdle {
+			status.Problems = append(status.Problems, health.DuplicateProblem(&host))
+		}
 		for _, fault := range hosts[host.Name].DiskFaults {
-			unused := fault.Instance == "" && len(slices.Collect(state.InstancesOf(host.Name))) == 0
+			unused := fault.Instance == "" && isIdle
 			if fault.Raft || unused { // otherwise its clusters say so
 				status.Problems = append(status.Problems, health.DiskProblem(host.Name, fault))
 			}

@@ -41,7 +41,7 @@ import (
 )
 
 // errRestart ends a run of the daemon that is to be followed by another: the host is becoming a server, is recovering
-// the Raft group, or has found that the group was replaced.
+// the Raft group, has found that the group was replaced, or has lost or gained its admission.
 var errRestart = errors.New("daemon restart requested")
 
 // Run runs the daemon until ctx is canceled, in which case it returns nil, or until a fatal error occurs.
@@ -158,7 +158,20 @@ func (d *daemon) run(ctx context.Context) (err error) {
 	if err := d.prepareHost(ctx); err != nil {
 		return err
 	}
-	if err := d.open(); err != nil {
+
+	keys, err := identity.LoadKeys(d.config)
+	if err != nil {
+		return err
+	}
+	d.hostKeys, err = identity.LoadHostKeys(d.config, d.log)
+	if err != nil {
+		return err
+	}
+	if err := d.awaitAdmission(ctx, keys); err != nil || ctx.Err() != nil {
+		return err
+	}
+
+	if err := d.open(keys); err != nil {
 		return err
 	}
 	return d.serve(ctx)
@@ -201,6 +214,9 @@ func (d *daemon) serve(ctx context.Context) error {
 	case err := <-d.store.Excluded():
 		d.log.Warn("no longer a member of the Raft group; restarting as an agent", "reason", err)
 		cancel(err)
+	case <-d.heartbeats.Superseded():
+		cancel(errRestart) // first, or an agent would start its instance again
+		d.standDown(context.WithoutCancel(ctx))
 	case <-d.restart:
 		cancel(errRestart)
 	}

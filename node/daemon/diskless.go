@@ -118,14 +118,7 @@ func (d *diskless) answerClients(ctx context.Context) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 
-	server := &http.Server{
-		Addr:           d.config.Listen.API,
-		Handler:        http.HandlerFunc(d.refuse),
-		TLSConfig:      d.identity.APIConfig(),
-		MaxHeaderBytes: maxHeaderBytes,
-		ReadTimeout:    5 * time.Second,
-		ErrorLog:       slog.NewLogLogger(d.log.Handler(), slog.LevelDebug),
-	}
+	server := refusingServer(d.config.Listen.API, d.identity, d.log, d.refusal)
 	if err := startHTTP(ctx, &wg, server, cancel); err != nil {
 		d.log.Debug("cannot tell clients of the disk", "error", err)
 		return
@@ -138,15 +131,28 @@ func (d *diskless) answerClients(ctx context.Context) {
 	}
 }
 
-// refuse leaves out the path and the error, because the caller cannot be authenticated without the store.
-func (d *diskless) refuse(w http.ResponseWriter, _ *http.Request) {
+// refusal leaves out the path and the error, because the caller cannot be authenticated without the store.
+func (d *diskless) refusal() *model.Error {
 	fault := d.fault.Load()
-	problem := model.Errorf(model.CodeUnavailable, "%s", fault.Describe(d.config.Name)).
+	return model.Errorf(model.CodeUnavailable, "%s", fault.Describe(d.config.Name)).
 		WithHint("%s", fault.Fix(d.config.Name))
+}
 
-	w.Header().Set("Content-Type", "application/json")
-	w.WriteHeader(http.StatusServiceUnavailable)
-	_ = json.NewEncoder(w).Encode(problem) // fails only if the client has disconnected
+// refusingServer returns an API server that answers every request with the result of refusal.
+func refusingServer(address string, id *pki.Identity, log *slog.Logger, refusal func() *model.Error) *http.Server {
+	refuse := func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		w.WriteHeader(http.StatusServiceUnavailable)
+		_ = json.NewEncoder(w).Encode(refusal()) // fails only if the client has disconnected
+	}
+	return &http.Server{
+		Addr:           address,
+		Handler:        http.HandlerFunc(refuse),
+		TLSConfig:      id.APIConfig(),
+		MaxHeaderBytes: maxHeaderBytes,
+		ReadTimeout:    5 * time.Second,
+		ErrorLog:       slog.NewLogLogger(log.Handler(), slog.LevelDebug),
+	}
 }
 
 // fence kills the instances in data_dir that ha.MustKill names. It also records the event, since both need a Raft

@@ -61,17 +61,8 @@ func (d *daemon) prepareHost(ctx context.Context) error {
 }
 
 // open creates the components in dependency order.
-func (d *daemon) open() error {
+func (d *daemon) open(keys identity.KeySet) (err error) {
 	cfg := d.config
-	keys, err := identity.LoadKeys(cfg)
-	if err != nil {
-		return err
-	}
-	d.hostKeys, err = identity.LoadHostKeys(cfg, d.log)
-	if err != nil {
-		return err
-	}
-
 	d.verifier = identity.NewVerifier(d.identity, cfg.Cluster.Server, d.log)
 	d.peerErrors = newPeerErrors(cfg.Name)
 	d.peers = peer.NewClient(d.identity.ClientConfig, pki.Explain)
@@ -150,19 +141,24 @@ func (d *daemon) openNode() {
 	d.janitor.Deps = d.opener.deps
 }
 
+func (d *daemon) heartbeatConfig(listen string, keys identity.KeySet) peer.Config {
+	return peer.Config{
+		Host:    d.config.Name,
+		Boot:    clock.BootID(),
+		Listen:  listen,
+		Keys:    keys.Keys,
+		Log:     d.log,
+		HostKey: d.hostKeys.Own,
+		Hosts:   d.hostKeys.Hosts,
+	}
+}
+
 func (d *daemon) openHeartbeats(keys identity.KeySet) (err error) {
 	cfg := d.config
-	d.heartbeats, err = peer.Listen(peer.Config{
-		Host:        cfg.Name,
-		Boot:        clock.BootID(),
-		Listen:      cfg.Listen.Heartbeat,
-		Keys:        keys.Keys,
-		Log:         d.log,
-		HostKey:     d.hostKeys.Own,
-		Hosts:       d.hostKeys.Hosts,
-		OnHeartbeat: func(h peer.Heartbeat) []byte { return d.node.HandleHeartbeat(h.Host, h.Number, h.Payloads) },
-		OnAnswer:    func(a peer.Answer) { d.node.HandleHeartbeatReply(a.Payload) },
-	})
+	socket := d.heartbeatConfig(cfg.Listen.Heartbeat, keys)
+	socket.OnHeartbeat = func(h peer.Heartbeat) []byte { return d.node.HandleHeartbeat(h.Host, h.Number, h.Payloads) }
+	socket.OnAnswer = func(a peer.Answer) { d.node.HandleHeartbeatReply(a.Payload) }
+	d.heartbeats, err = peer.Listen(socket)
 	if err != nil {
 		return err
 	}

@@ -52,10 +52,11 @@ func (d *daemon) services() []service.Service {
 		// Leader controllers.
 		d.onLeader(rotator.Controller()),
 		d.onLeader(d.secretKeys.Reencrypter()),
+		d.onLeader(membership.DuplicateReporter(d.store, d.heartbeats)),
 
 		// Host services.
 		{Name: "postgres-versions", Run: service.Loop(d.versions.run)},
-		{Name: "server-addresses", Run: service.Loop(saveSeeds)},
+		{Name: "server-addresses", Run: d.catchUp.then(service.Loop(saveSeeds))},
 		{Name: "certificate-recording", Run: service.Loop(d.verifier.RecordCertificates)},
 		{Name: "peer-errors", Run: service.Loop(recordPeerErrors)},
 		{Name: "departure-event", Run: d.catchUp.then(service.Loop(recordDeparture))},
@@ -124,6 +125,7 @@ func (d *daemon) registrar() *membership.Registrar {
 			h.HeartbeatKey = d.hostKeys.Own.PublicKey().Bytes()
 			h.Issuer = pki.IssuerID(d.identity.Leaf())
 		},
-		Capacity: d.features.Hooks.Capacity,
+		Certificate: func() string { return pki.Fingerprints(d.identity.Leaf())[0] },
+		Capacity:    d.features.Hooks.Capacity,
 	}
 }

@@ -42,6 +42,9 @@ var (
 	codeDiskFailed = problems.Declare("disk-failed",
 		"The disk of an instance or its daemon returns errors, is read-only or is not mounted.")
 
+	codeDuplicateHost = problems.Declare("duplicate-host",
+		"Two machines report as the host of an instance.")
+
 	codeElectionRunning = problems.Declare("election-running",
 		"A new primary is being elected.")
 	codeElectionBlocked = problems.Declare("election-blocked",

@@ -38,6 +38,9 @@ type View struct {
 	// DiskFaults has the stalled and failed disks, by host.
 	DiskFaults map[string]model.DiskFaults
 
+	// Duplicated has those hosts of Instances that two machines report as.
+	Duplicated []model.Host
+
 	// Followed is the current series of the cluster that spec.standby.cluster names, if that is in the same team.
 	Followed *model.Series
 	// Base is the cluster to whose online upgrade this one belongs, if it is a follower.
@@ -180,6 +183,7 @@ func (h *Check) checkAll() {
 		h.checkCollations(i)
 	}
 	h.checkDisks()
+	h.checkDuplicates()
 	h.runStage(StageInstances)
 
 	if running := len(h.desiredRunning()); running < h.Cluster.Spec.Instances {

@@ -95,7 +95,8 @@ func (l *Locator) BootstrapVeto() string {
 	return ""
 }
 
-// SaveSeeds keeps the saved server addresses equal to those in store until ctx is canceled.
+// SaveSeeds keeps the saved server addresses equal to those in store until ctx is canceled. The store must have caught
+// up, or its addresses may be older than those that pgctl up has saved.
 func (l *Locator) SaveSeeds(ctx context.Context, store *raftstore.Store) {
 	var saved config.Seeds
 	for ctx.Err() == nil {
@@ -117,6 +118,7 @@ func (l *Locator) seedsOf(state *raftstore.State) (seeds config.Seeds) {
 		if !host.Server {
 			continue
 		}
+		seeds.Names = append(seeds.Names, host.Name)
 		seeds.Raft = append(seeds.Raft, host.Raft)
 		if i := slices.IndexFunc(members, func(m gossip.Member) bool { return m.Name == host.Name }); i >= 0 {
 			seeds.Gossip = append(seeds.Gossip, members[i].Address)

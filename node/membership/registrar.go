@@ -40,6 +40,8 @@ type Registrar struct {
 	Capacity func(stored *model.Capacity, pools []string) *model.Capacity
 	// Credentials sets the host's heartbeat key and the issuer of its certificate.
 	Credentials func(*model.Host)
+	// Certificate returns the fingerprint of the host's certificate.
+	Certificate func() string
 	// SyncKeys installs the current gossip keys. It returns the rotation step in effect, even if it fails.
 	SyncKeys func(context.Context) (step uint64, err error)
 
@@ -97,6 +99,7 @@ func (r *Registrar) register(ctx context.Context, _ service.Key) (time.Duration,
 	host.Revision = stored.Revision
 	host.Drained = stored.Drained
 	host.Rebooting = stored.Rebooting
+	host.Duplicate = stored.Duplicate
 	if equalJSON(stored, host) {
 		r.writes = 0
 		return again, nil
@@ -142,7 +145,8 @@ func (r *Registrar) staticRecord() model.Host {
 func (r *Registrar) put(ctx context.Context, host model.Host) error {
 	ctx, cancel := context.WithTimeout(ctx, registerTimeout)
 	defer cancel()
-	_, err := r.Store.Apply(ctx, raftstore.PutHost{Host: host})
+	renumber := raftstore.RenumberHost{Name: host.Name, Address: host.Address, Certificate: r.Certificate()}
+	_, err := r.Store.Apply(ctx, renumber, raftstore.PutHost{Host: host})
 	return err
 }
 

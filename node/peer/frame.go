@@ -32,6 +32,8 @@ const (
 	kindHeartbeat = 1
 	kindChallenge = 2 // sent by a receiver, which accepts only heartbeats that echo the payload
 	kindAnswer    = 3
+	kindClaim     = 4 // asks for a verdict, and is no sign of life; see duplicate.go
+	kindVerdict   = 5 // the payload is one byte
 )
 
 // token is a random, unique value: a session ID or a challenge.
@@ -139,7 +141,7 @@ func decode(plain []byte, f *frame) error {
 	var hasHost, hasBoot bool
 	f.host, plain, hasHost = cutString(plain)
 	f.boot, plain, hasBoot = cutString(plain)
-	if !hasHost || !hasBoot || f.kind < kindHeartbeat || f.kind > kindAnswer {
+	if !hasHost || !hasBoot || f.kind < kindHeartbeat || f.kind > kindVerdict {
 		return errMalformed
 	}
 

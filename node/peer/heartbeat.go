@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -32,6 +33,7 @@ type Config struct {
 	Listen string   // ip:port (UDP) to receive on and send from
 	Keys   [][]byte // gossip keys; the first encrypts, all are accepted
 	Log    *slog.Logger
+	Clock  func() time.Duration // defaults to clock.SinceBoot
 
 	HostKey *ecdh.PrivateKey // X25519; authenticates this host
 	Hosts   []HostKey        // until SetHosts
@@ -74,6 +76,8 @@ type Heartbeats struct {
 	reader    sync.WaitGroup
 	closeOnce sync.Once
 
+	duplicateHeard, superseded chan struct{}
+
 	mu        sync.Mutex
 	keys      []sharedKey // the first encrypts outgoing datagrams
 	session   token       // changes whenever the first key does
@@ -86,6 +90,7 @@ type Heartbeats struct {
 	scratch   []byte
 	pairs     map[string]*pair          // by host
 	servers   map[netip.AddrPort]string // names by address
+	tenures   map[string]*tenure        // by host
 
 	receiver receiver // owned by the reading goroutine
 }
@@ -95,7 +100,9 @@ type lane struct {
 	number     uint32
 	target     netip.AddrPort
 	challenge  token
-	challenged uint64 // number of the most recently challenged heartbeat
+	challenged uint64  // number of the most recently challenged heartbeat
+	verdict    verdict // the latest; 0 if none
+	verdictAt  time.Duration
 }
 
 // packetConn is the subset of *net.UDPConn in use. Tests substitute a lossy network.
@@ -132,7 +139,19 @@ func start(config Config, conn packetConn) (*Heartbeats, error) {
 			model.Errorf(model.CodeInvalid, "heartbeats require a host name, a boot ID and a host key"))
 	}
 
-	h := &Heartbeats{config: config, conn: conn, done: make(chan struct{}), byTarget: map[netip.AddrPort]*lane{}}
+	if config.Clock == nil {
+		config.Clock = clock.SinceBoot
+	}
+
+	h := &Heartbeats{
+		config:         config,
+		conn:           conn,
+		done:           make(chan struct{}),
+		duplicateHeard: make(chan struct{}, 1),
+		superseded:     make(chan struct{}, 1),
+		byTarget:       map[netip.AddrPort]*lane{},
+		tenures:        map[string]*tenure{},
+	}
 	if err := h.SetKeys(config.Keys); err != nil {
 		return nil, errors.Join(conn.Close(), err)
 	}
@@ -284,7 +303,7 @@ func (h *Heartbeats) write(host string, to netip.AddrPort, f *frame) error {
 	return err
 }
 
-// reply sends a challenge or an answer for a datagram of a remote session.
+// reply sends a challenge, an answer or a verdict for a datagram of a remote session.
 func (h *Heartbeats) reply(to netip.AddrPort, sessionID token, kind byte, request *frame, payload []byte) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -104,10 +104,16 @@ func (h *Heartbeats) handle(datagram []byte, from netip.AddrPort) error {
 	switch {
 	case f.kind == kindHeartbeat && h.config.OnHeartbeat != nil:
 		h.handleHeartbeat(s, f, sequence, from)
+	case f.kind == kindClaim:
+		v := h.judge(string(f.host), machine{string(f.boot), from.Addr()})
+		h.reply(from, id, kindVerdict, f, []byte{byte(v)})
 	case f.token != own || !h.isReceiver(f.lane, string(f.host)):
 		// Addressed to an earlier session on this address, or from a host that was not asked.
 	case f.kind == kindChallenge:
+		h.handleVerdict(f.lane, verdictFree)
 		h.handleChallenge(f)
+	case f.kind == kindVerdict && len(f.payloads) == 1 && len(f.payloads[0]) == 1:
+		h.handleVerdict(f.lane, verdict(f.payloads[0][0]))
 	case f.kind == kindAnswer && h.config.OnAnswer != nil && len(f.payloads) == 1:
 		last := r.answered[string(f.host)]
 		if f.heartbeat < last.heartbeat || (f.heartbeat == last.heartbeat && f.part <= last.part) {
@@ -148,9 +154,16 @@ func (h *Heartbeats) handleHeartbeat(s *session, f *frame, sequence uint64, from
 		h.receiver.byHost[p.name] = p
 	}
 
+	if s != p.active {
+		if v := h.judge(p.name, machine{string(f.boot), from.Addr()}); v != verdictFree {
+			h.reply(from, s.id, kindVerdict, f, []byte{byte(v)})
+			return
+		}
+	}
+
 	switch {
 	case s != p.active && s != p.candidate:
-		// One candidate per host suffices: two processes with the same name are a misconfiguration.
+		// One candidate per host suffices: the first to pass its challenge keeps other machines out.
 		h.receiver.forget(p.candidate)
 		_, _ = rand.Read(s.challenge[:])
 		s.boot = string(f.boot)
@@ -172,6 +185,7 @@ func (h *Heartbeats) handleHeartbeat(s *session, f *frame, sequence uint64, from
 	}
 
 	s.sequence = sequence
+	h.recordHolder(p.name, machine{s.boot, from.Addr()})
 	answer := h.config.OnHeartbeat(Heartbeat{
 		Host:     p.name,
 		Boot:     s.boot,

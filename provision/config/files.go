@@ -29,8 +29,9 @@ func ReadKeyFile(path, field string) ([]byte, error) {
 // Seeds is the JSON content of the [Daemon.SeedFiles]: the addresses of the servers as they were last seen. They let a
 // host find the group even if all servers in its configuration have since been replaced.
 type Seeds struct {
-	Raft   []string `json:"raft"`   // host:port
-	Gossip []string `json:"gossip"` // host:port
+	Names  []string `json:"names,omitempty"` // of the hosts
+	Raft   []string `json:"raft"`            // host:port
+	Gossip []string `json:"gossip"`          // host:port
 }
 
 // SeedFiles returns the paths of the files that hold the Seeds. The second is next to the host certificate, so that it
@@ -68,6 +69,10 @@ func (c *Daemon) RaftDir() string { return filepath.Join(c.DataDir, "raft") }
 
 // GenerationFile returns the path of the file that records the latest known generation of the Raft group.
 func (c *Daemon) GenerationFile() string { return filepath.Join(c.DataDir, "generation") }
+
+// DuplicateFile returns the path of the file that keeps a machine out of the installation, because it was found to be
+// the second one that reports as its host.
+func (c *Daemon) DuplicateFile() string { return filepath.Join(c.DataDir, "duplicate") }
 
 // SecretKeyFiles returns the possible locations of the secret key in order of precedence: the file written
 // when an agent becomes a server, then the configured file.

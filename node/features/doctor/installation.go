@@ -12,6 +12,7 @@ import (
 	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/model/voters"
 	"github.com/pgctl/pgctl/node/features/kits"
+	"github.com/pgctl/pgctl/node/health"
 )
 
 // view is the input of the checks, which do no I/O.
@@ -128,6 +129,9 @@ func (v *view) checkServers() api.Check {
 func (v *view) checkHosts() api.Check {
 	for _, h := range v.hosts {
 		switch {
+		case h.Duplicate != "":
+			p := health.DuplicateProblem(&h)
+			return fail(p.Message, p.Hint+"; see "+p.Runbook)
 		case len(v.diskFaults[h.Name]) > 0:
 			return failDisk(h.Name, v.diskFaults[h.Name][0])
 		case !v.responsive[h.Name]:
