@@ -76,9 +76,25 @@ func (h *handlers) serviceAddresses(
 	}
 	out.Name = name
 	for _, v := range vips {
-		out.VIPs = append(out.VIPs, v.Address)
+		if canBeHeld(state, c, v.Address) {
+			out.VIPs = append(out.VIPs, v.Address)
+		}
 	}
 	return out, nil
+}
+
+// canBeHeld reports whether a host of the cluster may be in the subnet of one of its virtual IPs. A cluster keeps the
+// address when its hosts move to another network.
+func canBeHeld(state *raftstore.State, c *model.Cluster, address string) bool {
+	var subnets []string
+	for i := range state.Instances(c.Name) {
+		host, _ := state.Host(i.Host)
+		subnets = append(subnets, host.Subnets...)
+	}
+
+	return len(subnets) == 0 || slices.ContainsFunc(c.Status.VirtualIPs, func(v model.VirtualIP) bool {
+		return v.Address == address && slices.Contains(subnets, v.Subnet)
+	})
 }
 
 // instanceAddresses lists the hosts of a cluster's instances, whether or not they are up. For writers, the primary
