@@ -60,6 +60,7 @@ type hop struct {
 	user, address string
 	keys          []string // private key files
 	knownHosts    []string // known_hosts files; new keys are added to the first
+	former        *hop     // how the same host was reached before it moved; may be nil
 }
 
 func (h hop) name() string {

@@ -33,7 +33,8 @@ func (h hop) checkKnownHosts(remote net.Addr, key ssh.PublicKey) error {
 }
 
 // verifyHostKey rejects a changed host key. An unknown key is accepted and recorded only if it is listed in
-// Fingerprints or the user confirms it.
+// Fingerprints or the user confirms it. So is the key that the host had at its former address, even if another host's
+// is known for the new one.
 func (d *Dialer) verifyHostKey(h hop, remote net.Addr, key ssh.PublicKey) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -43,6 +44,10 @@ func (d *Dialer) verifyHostKey(h hop, remote net.Addr, key ssh.PublicKey) error 
 	if !ok { // known, revoked or unreadable
 		return err
 	}
+	if h.former != nil && h.former.checkKnownHosts(remote, key) == nil {
+		return h.addKnownHost(key)
+	}
+
 	fingerprint := ssh.FingerprintSHA256(key)
 	if len(keyErr.Want) > 0 {
 		return model.Errorf(model.CodeRefused, "SSH host key of %s has changed to %s", h.address, fingerprint).
@@ -94,8 +99,11 @@ func (d *Dialer) hostKeyAlgorithms(h hop) []string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	keyErr, ok := errors.AsType[*knownhosts.KeyError](h.checkKnownHosts(&net.TCPAddr{}, noKey{}))
-	if !ok || len(keyErr.Want) == 0 {
+	known := h.knownKeys()
+	if h.former != nil {
+		known = append(h.former.knownKeys(), known...)
+	}
+	if len(known) == 0 {
 		return []string{
 			ssh.KeyAlgoED25519, ssh.KeyAlgoECDSA256, ssh.KeyAlgoECDSA384, ssh.KeyAlgoECDSA521,
 			ssh.KeyAlgoRSASHA512, ssh.KeyAlgoRSASHA256,
@@ -103,7 +111,7 @@ func (d *Dialer) hostKeyAlgorithms(h hop) []string {
 	}
 
 	var all []string
-	for _, want := range keyErr.Want {
+	for _, want := range known {
 		kind := want.Key.Type()
 		if kind == ssh.KeyAlgoRSA {
 			all = append(all, ssh.KeyAlgoRSASHA512, ssh.KeyAlgoRSASHA256)
@@ -111,4 +119,12 @@ func (d *Dialer) hostKeyAlgorithms(h hop) []string {
 		all = append(all, kind)
 	}
 	return all
+}
+
+func (h hop) knownKeys() []knownhosts.KnownKey {
+	keyErr, ok := errors.AsType[*knownhosts.KeyError](h.checkKnownHosts(&net.TCPAddr{}, noKey{}))
+	if !ok {
+		return nil
+	}
+	return keyErr.Want
 }

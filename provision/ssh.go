@@ -58,9 +58,20 @@ func (r *Remote) DialContext(ctx context.Context, network, address string) (net.
 // It returns CodeInvalid for an unusable SSH configuration, CodeUnavailable if a host is unreachable or the handshake
 // fails, CodeRefused for an unknown or changed host key, and CodeUnauthorized if the login is rejected.
 func (d *Dialer) Dial(ctx context.Context, r Route) (*Remote, error) {
+	return d.DialMoved(ctx, r, Route{})
+}
+
+// DialMoved is like Dial for a host that was last reached by the route former, which may be the zero value. It also
+// accepts the host key that is known for that route, and records it for r.
+func (d *Dialer) DialMoved(ctx context.Context, r, former Route) (*Remote, error) {
 	path, err := d.resolve(r, 0)
 	if err != nil {
 		return nil, err
+	}
+	if former.Address != "" && former != r {
+		if before, err := d.resolve(former, 0); err == nil { // otherwise the host is just unknown
+			path[len(path)-1].former = &before[len(before)-1]
+		}
 	}
 
 	remote := &Remote{}

@@ -23,6 +23,8 @@ func upCommand() *command {
 			"Inspects the listed hosts, shows a plan, and installs what is missing: PostgreSQL, pgctl,\n"+
 				"certificates, keys, configuration and systemd units. Run it again after changing the list or\n"+
 				"after an interruption. See examples/hosts.yaml for the format.\n\n"+
+				"A host that is listed under a new address is renumbered, and keeps its data. That needs a\n"+
+				"majority of the Raft servers, and is refused while the host answers at its old address.\n\n"+
 				"If the list names backups, clientNetworks or virtualIPs, it also creates the backups' keys,\n"+
 				"the defaults of new clusters and a recovery kit, and changes none that exist. For S3, set\n"+
 				"AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. pgctl doctor lists what is still missing.\n\n"+

@@ -71,6 +71,7 @@ func (i *installation) desiredState(
 	h provision.HostEntry, facts *host.Facts, now time.Time,
 ) (*host.DesiredState, error) {
 	desired := &host.DesiredState{
+		Address: h.Address,
 		Ports:   i.ports(h),
 		DataDir: cmp.Or(h.DataDir, host.DefaultDataDir),
 		Pools:   h.Pools,

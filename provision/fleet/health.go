@@ -37,7 +37,10 @@ func (f *fleet) awaitRegistration(ctx context.Context, daemon *client.Client) er
 			return err
 		}
 		for _, t := range f.targets {
-			if !slices.ContainsFunc(known.Hosts, func(h api.HostDetail) bool { return h.Name == t.entry.Name }) {
+			isCurrent := func(h api.HostDetail) bool {
+				return h.Name == t.entry.Name && (t.formerAddress == "" || h.Address == t.entry.Address)
+			}
+			if !slices.ContainsFunc(known.Hosts, isCurrent) {
 				return fmt.Errorf("host %s is not registered", t.entry.Name)
 			}
 		}

@@ -262,7 +262,7 @@ func (i *installation) addContext(addresses []string, now time.Time) (current bo
 // itself, so its hosts are only validated.
 func (i *installation) chooseServers(hosts []provision.HostEntry) error {
 	if len(i.Servers) > 0 {
-		return i.validateHosts(hosts)
+		return checkPolicies(hosts)
 	}
 
 	var candidates []voters.Host
@@ -281,22 +281,46 @@ func (i *installation) chooseServers(hosts []provision.HostEntry) error {
 	return err
 }
 
-// validateHosts rejects invalid server policies and a changed address of an initial server.
-func (i *installation) validateHosts(hosts []provision.HostEntry) error {
+// checkPolicies rejects invalid server policies.
+func checkPolicies(hosts []provision.HostEntry) error {
 	policies := append([]voters.Policy{""}, voters.Policies...)
 	for _, h := range hosts {
-		at := slices.IndexFunc(i.Servers, func(s initialServer) bool { return s.Name == h.Name })
-		switch {
-		case !slices.Contains(policies, voters.Policy(h.Server)):
+		if !slices.Contains(policies, voters.Policy(h.Server)) {
 			return model.Invalid("server of "+h.Name, "must be auto, always or never, not %q", h.Server)
-		case at >= 0 && h.Address != i.Servers[at].Address:
-			return model.Errorf(model.CodeRefused, "initial server %s must keep address %s",
-				h.Name, i.Servers[at].Address).
-				At("address of " + h.Name).
-				WithHint("give the new machine the old address or a new host name; if all hosts are lost, use --reinitialize")
 		}
 	}
 	return nil
+}
+
+// moveServers gives the initial servers the addresses that they have in hosts, and reports whether any has changed.
+// They are only seeds, but must differ: so a server whose address is taken gets the one that was vacated.
+func (i *installation) moveServers(hosts []provision.HostEntry) (changed bool) {
+	for _, h := range hosts {
+		vacated := i.serverAddress(h.Name)
+		if vacated == "" || vacated == h.Address {
+			continue
+		}
+
+		changed = true
+		for n, s := range i.Servers {
+			if s.Name == h.Name {
+				i.Servers[n].Address = h.Address
+			} else if s.Address == h.Address {
+				i.Servers[n].Address = vacated
+			}
+		}
+	}
+	return changed
+}
+
+// serverAddress returns the IP address of an initial server, or "" for any other host.
+func (i *installation) serverAddress(name string) string {
+	for _, s := range i.Servers {
+		if s.Name == name {
+			return s.Address
+		}
+	}
+	return ""
 }
 
 func (i *installation) isServer(name string) bool {

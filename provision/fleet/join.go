@@ -58,6 +58,9 @@ func Join(ctx context.Context, opts JoinOptions) error {
 		return in.resumeJoin(ctx, t)
 	}
 
+	if err := in.planSteps(t); err != nil {
+		return err
+	}
 	if _, err := in.showPlan(); err != nil {
 		return err
 	}

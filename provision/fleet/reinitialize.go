@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/provision"
 	"github.com/pgctl/pgctl/provision/contexts"
 	"github.com/pgctl/pgctl/provision/host"
 )
@@ -29,11 +30,12 @@ const (
 
 // earlier is what the workstation has under the name of an installation, apart from its encrypted keys.
 type earlier struct {
-	exists  bool     // there is a directory or a context
-	context []string // the addresses of its context, host:port
-	hosts   []string // those of the saved inventory
-	ca      []byte   // PEM; may be empty
-	resumes bool     // an interrupted Up has reinitialized it, with the same inventory
+	exists  bool                  // there is a directory or a context
+	context []string              // the addresses of its context, host:port
+	hosts   []string              // those of the saved inventory
+	entries []provision.HostEntry // of the saved inventory
+	ca      []byte                // PEM; may be empty
+	resumes bool                  // an interrupted Up has reinitialized it, with the same inventory
 }
 
 func readEarlier(inventory *Inventory) (e earlier, err error) {
@@ -58,6 +60,7 @@ func readEarlier(inventory *Inventory) (e earlier, err error) {
 
 	text, _ := os.ReadFile(filepath.Join(dir, inventoryFile)) // a context alone has none
 	if saved, err := ParseInventory(text); err == nil {
+		e.entries = saved.List.Hosts
 		for _, h := range saved.List.Hosts {
 			e.hosts = append(e.hosts, (&target{entry: h}).apiAddress())
 		}
@@ -86,6 +89,8 @@ func (in *installer) checkFounding(ctx context.Context, isNew bool) error {
 		return model.Errorf(model.CodeRefused, "this machine has a context %s, but not the keys of that installation", name).
 			WithHint("put its keys back as %s; or choose another name; or, if all its hosts are lost, use --reinitialize",
 				in.installation.keyFile())
+	case in.isRenumbering():
+		return in.checkRenumbering(ctx)
 	case !isNew && !in.findsServer(ctx):
 		var servers []string
 		for _, s := range in.installation.Servers {

@@ -1,6 +1,7 @@
 package fleet
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -20,6 +21,9 @@ type target struct {
 	executor executor
 	facts    *host.Facts // result of the last inspection
 	steps    []host.Step // planned changes
+
+	formerRoute   provision.Route // by which it was last reached; zero if unknown
+	formerAddress string          // that it must leave; empty unless it is being renumbered
 }
 
 // executor runs requests on a host as root, either in this process or over SSH.
@@ -33,6 +37,13 @@ func (t *target) apiAddress() string {
 	return net.JoinHostPort(t.entry.Address, strconv.Itoa(APIPort))
 }
 
+func (t *target) dataDir() string { return cmp.Or(t.entry.DataDir, host.DefaultDataDir) }
+
+// isRunning reports whether the daemon ran under the listed address when the host was inspected.
+func (t *target) isRunning() bool {
+	return t.facts.Units[host.DaemonUnit].Active && t.formerAddress == ""
+}
+
 // wrapError prefixes err with the host's name.
 func (t *target) wrapError(err error) error { return fmt.Errorf("%s: %w", t.entry.Name, err) }
 
@@ -43,7 +54,7 @@ func (f *fleet) connectHost(ctx context.Context, t *target) error {
 		return nil
 	}
 
-	remote, err := f.SSH.Dial(ctx, t.entry.SSH)
+	remote, err := f.SSH.DialMoved(ctx, t.entry.SSH, t.formerRoute)
 	if err != nil {
 		return err
 	}

@@ -3,6 +3,7 @@ package fleet
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -78,6 +79,9 @@ type installer struct {
 	opts         UpOptions
 	installation *installation
 	earlier      earlier
+	renumbering  renumbering
+	skipped      []*target // listed hosts that a renumbering goes on without; they have no facts
+	serversMoved bool      // since the key file was saved
 
 	credentialsChecked bool // those for S3
 }
@@ -86,6 +90,9 @@ type installer struct {
 // keys, configuration and systemd units, waits for the daemons and adds a client context. It then adds what the
 // installation lacks of the inventory's provision.Production. The installation's keys, its inventory and its recovery
 // kits are saved next to the client configuration. A dry run returns the zero UpResult.
+//
+// A host that is listed under a new address is renumbered, with its data. Up then skips the hosts that do not answer,
+// and returns CodeRefused if one still answers at its old address, or no majority of the servers is left.
 //
 // Before it changes anything, it returns CodeUnauthorized for a wrong passphrase, CodeRefused if a preflight check
 // fails or the plan is not confirmed, and CodeUnavailable if the hosts cannot reach each other. A later failure undoes
@@ -122,6 +129,11 @@ func Up(ctx context.Context, opts UpOptions) (UpResult, error) {
 	if err := os.RemoveAll(in.installation.file(unfinishedFile)); err != nil {
 		return UpResult{}, err
 	}
+	if err := in.finishRenumbering(); err != nil {
+		return UpResult{}, err
+	}
+	in.reportSourceRanges(ctx)
+	in.reportSkipped()
 
 	return UpResult{
 		Name:           in.installation.Name,
@@ -158,7 +170,14 @@ func (in *installer) open() (isNew bool, err error) {
 	if err := in.installation.chooseServers(list.Hosts); err != nil {
 		return false, err
 	}
+	if err := in.loadRenumbering(); err != nil {
+		return false, err
+	}
+
 	in.addTargets(list.Hosts, in.installation.dir)
+	for _, t := range in.targets {
+		t.formerRoute = in.renumbering.Routes[t.entry.Name]
+	}
 	return isNew, nil
 }
 
@@ -171,9 +190,10 @@ func (in *installer) plan(ctx context.Context, isNew bool) (int, error) {
 	}
 
 	in.Progress("inspecting %s", english.Plural(len(in.targets), "host", ""))
-	if err := in.forEach(ctx, in.targets, func(t *target) error { return in.inspect(ctx, t) }); err != nil {
+	if err := in.inspectAll(ctx); err != nil {
 		return 0, err
 	}
+	in.serversMoved = in.installation.moveServers(in.opts.Inventory.List.Hosts)
 	if err := in.checkFounding(ctx, isNew); err != nil {
 		return 0, err
 	}
@@ -184,15 +204,23 @@ func (in *installer) plan(ctx context.Context, isNew bool) (int, error) {
 		return 0, err
 	}
 
+	if err := in.forEach(ctx, in.targets, in.planSteps); err != nil {
+		return 0, err
+	}
+	in.addRenumberingSteps()
 	steps, err := in.showPlan()
 	if err != nil {
 		return 0, err
 	}
+	if in.isRenumbering() {
+		in.describeRenumbering(ctx)
+	}
+
 	more, err := in.planProduction(ctx, isNew)
 	return steps + more, err
 }
 
-// inspect connects to a host, runs the preflight checks and plans its steps.
+// inspect connects to a host and runs the preflight checks.
 func (in *installer) inspect(ctx context.Context, t *target) error {
 	if err := in.connectHost(ctx, t); err != nil {
 		return err
@@ -214,8 +242,12 @@ func (in *installer) inspect(ctx context.Context, t *target) error {
 		}
 		return problems[0]
 	}
+	return nil
+}
 
-	desired, err = in.installation.desiredState(t.entry, t.facts, time.Now())
+// planSteps plans the changes of a host that has been inspected.
+func (in *installer) planSteps(t *target) error {
+	desired, err := in.installation.desiredState(t.entry, t.facts, time.Now())
 	if err != nil {
 		return err
 	}
@@ -279,14 +311,21 @@ func (in *installer) saveLocalState(isNew bool) (current bool, err error) {
 			return false, err
 		}
 	}
-	if isNew {
+	if isNew || in.serversMoved {
 		if err := in.installation.save(); err != nil {
 			return false, err
 		}
+	}
+	if isNew {
 		in.Progress("the installation's keys are in %s; back up this file and its passphrase",
 			in.installation.keyFile())
 	}
 
+	if !isNew { // these need the inventory that is replaced below
+		if err := errors.Join(in.saveRenumbering(), in.moveContext()); err != nil {
+			return false, err
+		}
+	}
 	if err := os.WriteFile(in.installation.file(inventoryFile), in.opts.Inventory.text, 0o600); err != nil {
 		return false, err
 	}
@@ -299,6 +338,7 @@ func (in *installer) apply(ctx context.Context) error {
 		if err := in.checkNoDowngrade(ctx); err != nil {
 			return err
 		}
+		servers = in.withListedAddresses(servers)
 		in.addSeeds(servers)
 		if err := in.installation.addContextAddresses(servers); err != nil {
 			return err
@@ -357,21 +397,23 @@ func (in *installer) hasZone(ctx context.Context, zone string) bool {
 	return err == nil && string(current.Value) == strconv.Quote(zone)
 }
 
-// applyAllSteps changes new hosts concurrently, and hosts with a running daemon one at a time to preserve the Raft
-// quorum.
+// applyAllSteps changes new and renumbered hosts concurrently, and hosts with a running daemon one at a time to preserve
+// the Raft quorum.
 func (in *installer) applyAllSteps(ctx context.Context) error {
 	if err := in.forEach(ctx, in.targets, func(t *target) error { return t.removePreviousBinary(ctx) }); err != nil {
 		return err
 	}
 
-	running := func(t *target) bool { return t.facts.Units[host.DaemonUnit].Active }
-	stopped := slices.DeleteFunc(slices.Clone(in.targets), running)
+	stopped := slices.DeleteFunc(slices.Clone(in.targets), (*target).isRunning)
 	if err := in.forEach(ctx, stopped, func(t *target) error { return in.applySteps(ctx, t) }); err != nil {
+		return err
+	}
+	if err := in.forEach(ctx, in.moving(), func(t *target) error { return in.awaitDaemon(ctx, t) }); err != nil {
 		return err
 	}
 
 	for _, t := range in.targets {
-		if !running(t) || len(t.steps) == 0 {
+		if !t.isRunning() || len(t.steps) == 0 {
 			continue
 		}
 		if err := in.applySteps(ctx, t); err != nil {

@@ -69,6 +69,8 @@ func Apply(ctx context.Context, s Step) error {
 		return setStateAside(ctx, s.Path)
 	case RemoveProgram:
 		return removeProgram(ctx)
+	case LeaveAddress:
+		return leaveAddress(ctx, s.Path)
 	case Reboot:
 		return run(ctx, "systemctl", "--no-block", "reboot")
 	}

@@ -45,6 +45,7 @@ const (
 type DesiredState struct {
 	Files    []File
 	Units    []string               // units to enable and start, in order
+	Address  string                 // IP address of the host
 	Ports    []Port                 // ports that the daemon will listen on
 	Packages []File                 // PostgreSQL packages for an offline install; if empty, the distribution's are used
 	DataDir  string                 // the daemon's data_dir
@@ -77,6 +78,7 @@ func (p Port) String() string { return p.Network + " " + p.Address }
 type Query struct {
 	Files        []string `json:"files"`
 	Units        []string `json:"units"`
+	Address      string   `json:"address,omitempty"` // IP address that the host should have
 	Ports        []Port   `json:"ports"`
 	DataDir      string   `json:"dataDir"`         // directory whose free space is reported
 	Pools        []string `json:"pools,omitempty"` // directories
@@ -97,6 +99,7 @@ func (d *DesiredState) Query() *Query {
 			q.Pools = append(q.Pools, pool.Path)
 		}
 	}
+	q.Address = d.Address
 	q.Extensions = d.Extensions
 	for _, f := range d.Files {
 		q.Files = append(q.Files, f.Path)
@@ -126,6 +129,10 @@ type Facts struct {
 	Packaged     bool              `json:"packaged"`   // the units were installed by a deb or rpm package
 	PortErrors   map[string]string `json:"portErrors"` // listen errors, by Port.String
 	PoolErrors   []*model.Error    `json:"pools"`      // one error per unusable pool
+
+	Member       Member   `json:"member,omitzero"`
+	Subnets      []string `json:"subnets,omitempty"`      // see model.Host
+	LacksAddress bool     `json:"lacksAddress,omitempty"` // no interface has Query.Address
 
 	Arch   string `json:"arch,omitempty"`   // GOARCH
 	Majors []int  `json:"majors,omitempty"` // of PostgresDirs
@@ -191,6 +198,7 @@ const (
 	RemovePreviousBinary Kind = "remove-previous-binary" // prevent a rollback to an earlier upgrade's binary
 	RestoreBinary        Kind = "restore-binary"         // roll back to PreviousBinaryPath
 	UpgradePostgres      Kind = "upgrade-postgres"       // minor upgrade; does not restart instances
+	LeaveAddress         Kind = "leave-address"          // stop the daemon, the instances and the poolers
 	Reboot               Kind = "reboot"                 // returns without waiting
 )
 
@@ -207,7 +215,9 @@ type Step struct {
 	Kind Kind   `json:"kind"`
 	File *File  `json:"file,omitempty"`
 	Unit string `json:"unit,omitempty"`
-	Path string `json:"path,omitempty"` // for RepairMode; the data_dir for SetStateAside
+	Path string `json:"path,omitempty"` // for RepairMode; the data_dir for SetStateAside and LeaveAddress
+	// Address is the former one, for LeaveAddress.
+	Address string `json:"address,omitempty"`
 	// Packages lists package files on the host that InstallPostgres installs instead of the distribution's, or
 	// the names of the packages for InstallExtensions.
 	Packages []string `json:"packages,omitempty"`
@@ -249,6 +259,8 @@ func (s Step) String() string {
 		return "move /etc/pgctl and the daemon's state to " + filepath.Join(s.Path, uninstalledDir)
 	case RemoveProgram:
 		return "remove pgctl's binary, units, PAM module, firewall rules and kernel settings"
+	case LeaveAddress:
+		return "stop pgctl and PostgreSQL to leave " + s.Address
 	case Reboot:
 		return "reboot"
 	case WriteFile:
@@ -376,7 +388,9 @@ func (d *DesiredState) Preflight(facts *Facts, now time.Time, caPEM string) []*m
 		refuse("free up space, or mount a disk there", "only %d MB free for %s", facts.FreeBytes>>20, d.DataDir)
 	}
 
-	if !facts.Units[DaemonUnit].Active {
+	if facts.LacksAddress {
+		refuse("give the host that address, or list one that it has", "no interface of the host has address %s", d.Address)
+	} else if !facts.Units[DaemonUnit].Active {
 		for _, p := range d.Ports {
 			if cause := facts.PortErrors[p.String()]; cause != "" {
 				refuse("check that the address belongs to the host; `ss -lnp` shows which process uses the port",

@@ -17,6 +17,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/postgres/pooler"
+	"github.com/pgctl/pgctl/system/netif"
 	"github.com/pgctl/pgctl/system/userfs"
 	"github.com/pgctl/pgctl/system/volume"
 )
@@ -48,7 +49,10 @@ func Inspect(ctx context.Context, q *Query, l *Listeners) (*Facts, error) {
 		Packaged:   exists("/usr/lib/systemd/system/" + DaemonUnit),
 		Arch:       runtime.GOARCH,
 		Foreign:    foreignServers("/proc"),
+		Member:     readMember(ConfigPath),
 	}
+	f.Subnets, _ = netif.Subnets() // only for advice
+	f.LacksAddress = q.Address != "" && netif.IsForeign(q.Address)
 	f.OS, f.Packager = distribution()
 	f.findPostgres(ctx)
 	f.LacksLocale = !(&model.Host{Locales: control.Locales(ctx)}).HasLocale(model.DefaultLocale)

@@ -173,6 +173,17 @@ func (a *CA) HasIssued(certificate []byte, r Request, at time.Time) bool {
 	return role == r.Role && name == r.Name && err == nil
 }
 
+// HostIn returns the host whose certificate begins chain, whatever its addresses and dates. It returns "" unless that is
+// a host certificate that leads to this CA.
+func (a *CA) HostIn(chain []*x509.Certificate) string {
+	id := &Identity{caCerts: []*x509.Certificate{a.Certificate}, roots: x509.NewCertPool()}
+	id.roots.AddCert(a.Certificate)
+	if len(chain) == 0 || id.verifyChain(chain, x509.VerifyOptions{}) != nil {
+		return ""
+	}
+	return HostOf(chain[0])
+}
+
 func sign(template *x509.Certificate, issuer *CA) (*KeyPair, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
