@@ -93,6 +93,30 @@ func TestHostKeys(t *testing.T) {
 	}
 }
 
+func TestHostKeyMovesWithItsHost(t *testing.T) {
+	dir, key := newSSHDir(t, "")
+	moved := startSSHD(t, dir, key)
+	stranger := startSSHD(t, dir, key)
+	former := moved.route
+	former.Port = 1
+	line := fmt.Sprintf("[%s]:1 %s", former.Address, ssh.MarshalAuthorizedKey(moved.key.PublicKey()))
+	if err := os.WriteFile(filepath.Join(dir, "known"), []byte(line), 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	d := &provision.Dialer{ConfigFile: filepath.Join(dir, "config"), Prompter: &fakePrompter{}}
+	if _, err := d.DialMoved(t.Context(), stranger.route, former); model.CodeOf(err) != model.CodeRefused {
+		t.Errorf("another key at the new address: %v", err)
+	}
+	remote, err := d.DialMoved(t.Context(), moved.route, former)
+	if err != nil {
+		t.Fatalf("the known key at the new address: %v", err)
+	}
+	if err := errors.Join(remote.Close(), echo(t, d, moved.route)); err != nil {
+		t.Errorf("the key was not recorded for the new address: %v", err)
+	}
+}
+
 func TestPasswords(t *testing.T) {
 	dir, _ := newSSHDir(t, "")
 	_, stranger := newSSHDir(t, "")

@@ -118,9 +118,11 @@ func socket(t testing.TB, config Config, copies func(int) int) (*Heartbeats, *ne
 }
 
 // server starts a receiver that logs "host boot payload" for each payload and echoes the first one.
-func server(t testing.TB) (*Heartbeats, *log, []netip.AddrPort) {
+func server(t testing.TB) (*Heartbeats, *log, []netip.AddrPort) { return serverWith(t, nil) }
+
+func serverWith(t testing.TB, clock func() time.Duration) (*Heartbeats, *log, []netip.AddrPort) {
 	heartbeats := &log{}
-	h, _ := socket(t, Config{Host: "server", Boot: "s", OnHeartbeat: func(b Heartbeat) []byte {
+	h, _ := socket(t, Config{Host: "server", Boot: "s", Clock: clock, OnHeartbeat: func(b Heartbeat) []byte {
 		for _, p := range b.Payloads {
 			heartbeats.add("%s %s %s", b.Host, b.Boot, p[:min(len(p), 20)])
 		}
@@ -183,7 +185,8 @@ func TestHeartbeatsAndAnswers(t *testing.T) {
 
 func TestReplayedDatagramsAreIgnored(t *testing.T) {
 	t.Parallel()
-	_, heartbeats, to := server(t)
+	clock := &manualClock{}
+	_, heartbeats, to := serverWith(t, clock.read)
 	old, recorded := socket(t, Config{Host: "db-1", Boot: "b1"}, nil)
 	for _, p := range []string{"1", "2", "3"} {
 		send(t, old, to, p)
@@ -198,6 +201,7 @@ func TestReplayedDatagramsAreIgnored(t *testing.T) {
 	if err := old.Close(); err != nil {
 		t.Fatal(err)
 	}
+	clock.advance(vacantAfter)
 	restarted, _ := socket(t, Config{Host: "db-1", Boot: "b2"}, nil)
 	send(t, restarted, to, "5")
 	heartbeats.wait(t, "db-1 b2 5")

@@ -335,9 +335,12 @@ func (in *installer) saveLocalState(isNew bool) (current bool, err error) {
 // apply changes the hosts and waits until they form an installation.
 func (in *installer) apply(ctx context.Context) error {
 	if servers, err := in.connectAPI(ctx); err == nil { // fails if no daemon is running yet
-		if err := in.checkNoDowngrade(ctx); err != nil {
+		err := in.checkNoDowngrade(ctx)
+		awaitsQuorum := in.isRenumbering() && model.CodeOf(err) == model.CodeUnavailable
+		if err != nil && !awaitsQuorum {
 			return err
 		}
+
 		servers = in.withListedAddresses(servers)
 		in.addSeeds(servers)
 		if err := in.installation.addContextAddresses(servers); err != nil {
