@@ -61,6 +61,7 @@ type hop struct {
 	keys          []string // private key files
 	knownHosts    []string // known_hosts files; new keys are added to the first
 	former        *hop     // how the same host was reached before it moved; may be nil
+	knownOnly     bool     // never ask about its host key
 }
 
 func (h hop) name() string {

@@ -59,7 +59,7 @@ func (d *Dialer) verifyHostKey(h hop, remote net.Addr, key ssh.PublicKey) error 
 		return "SHA256:"+strings.TrimPrefix(f, "SHA256:") == fingerprint
 	})
 	prompt := fmt.Sprintf("Unknown host %s has key fingerprint %s. Trust it?", h.address, fingerprint)
-	if !given && !d.Prompter.Confirm(prompt) {
+	if h.knownOnly || (!given && !d.Prompter.Confirm(prompt)) {
 		return model.Errorf(model.CodeRefused, "SSH host key of %s is not known: %s", h.address, fingerprint).
 			WithHint("compare it with `ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub` on the host, "+
 				"then pass --host-key-sha256 %s", fingerprint)

@@ -73,7 +73,22 @@ func (d *Dialer) DialMoved(ctx context.Context, r, former Route) (*Remote, error
 			path[len(path)-1].former = &before[len(before)-1]
 		}
 	}
+	return d.dialPath(ctx, path)
+}
 
+// DialKnown is like Dial, but refuses an unknown host key without asking.
+func (d *Dialer) DialKnown(ctx context.Context, r Route) (*Remote, error) {
+	path, err := d.resolve(r, 0)
+	if err != nil {
+		return nil, err
+	}
+	for n := range path {
+		path[n].knownOnly = true
+	}
+	return d.dialPath(ctx, path)
+}
+
+func (d *Dialer) dialPath(ctx context.Context, path []hop) (*Remote, error) {
 	remote := &Remote{}
 	for i, h := range path {
 		client, err := d.dialHop(ctx, remote.client, h)

@@ -50,6 +50,13 @@ func (l *Lab) SetAddress(h Host, address netip.Addr) (Host, error) {
 	return h, h.saveAddress()
 }
 
+// ShareAddress gives a duplicate the address of h from its next Start, although h may be running. Both then have one MAC
+// address too, and packets go to the one that has sent last.
+func (l *Lab) ShareAddress(duplicate, h Host) error {
+	duplicate.Address = h.Address
+	return duplicate.saveAddress()
+}
+
 func (l *Lab) checkAddress(address netip.Addr) error {
 	if !address.Is4() || siteOf(address) < 0 || siteOf(address) >= len(l.Sites) {
 		return fmt.Errorf("%s is not in the network of a data center, 10.77.1.0/24 to 10.77.%d.0/24", address, len(l.Sites))

@@ -212,9 +212,17 @@ func (m *movable) checkSettled(problems ...model.ProblemCode) {
 		if !slices.ContainsFunc(strings.Split(servers, "\n"), isListed) {
 			m.Errorf("db-%d is no server at %s:\n%s", n, address, servers)
 		}
-		if !strings.Contains(string(context), address+":7432") || strings.Count(string(context), ":7432") != 3 {
-			m.Errorf("the context lacks %s, or has former addresses:\n%s", address, context)
+		if !strings.Contains(string(context), address+":7432") {
+			m.Errorf("the context lacks %s:\n%s", address, context)
 		}
+	}
+
+	current := 0
+	for n := 1; n <= m.hosts; n++ {
+		current += strings.Count(string(context), m.host(n).Address.String()+":7432")
+	}
+	if current != strings.Count(string(context), ":7432") {
+		m.Errorf("the context has former addresses:\n%s", context)
 	}
 
 	m.wantNoEvent(model.EventStoreRecovered, model.EventServerRemoved, model.EventServerLeft, model.EventHostDuplicated)
@@ -365,13 +373,21 @@ func TestDuplicateHost(t *testing.T) {
 	m.wantOutput("two machines report as host", "events")
 	m.listAs(n, "10.77.1.32")
 	m.expectRefusal("still answers at its old address", m.upArgs()...)
+	m.exec(n, "systemctl stop pgctl") // its primary goes on
+	m.expectRefusal("still answers at its old address", m.upArgs()...)
+	m.exec(n, "systemctl start pgctl")
 	m.listAs(n, lossAddress(n))
 	m.checkRows()
+	m.checkKeptOut(clone)
+
+	const unmark = "systemctl stop pgctl; rm /var/lib/pgctl/duplicate; sync -f /var/lib/pgctl"
+	_, err = m.lab.Exec(t.Context(), clone, "sh", "-c", unmark)
+	m.must(err)
 	m.must(m.lab.Kill(t.Context(), clone))
 	m.awaitProblems()
 
-	m.must(m.lab.Sync(m.host(n)))
-	m.startUnmarked(clone, m.host(n).Address)
+	m.must(m.lab.ShareAddress(clone, m.host(n)))
+	m.must(m.lab.Start(t.Context(), clone))
 	m.poll(time.Minute, "the problem", func() error {
 		if out, _ := m.run("status"); !strings.Contains(out, "both from "+lossAddress(n)) {
 			return fmt.Errorf("%s", out)
@@ -388,19 +404,6 @@ func TestDuplicateHost(t *testing.T) {
 	m.must(m.lab.Start(t.Context(), m.host(n)))
 	m.checkRows()
 	m.awaitProblems()
-}
-
-// startUnmarked boots a clone with the given address, as if for the first time.
-func (m *movable) startUnmarked(clone hosts.Host, address netip.Addr) {
-	m.Helper()
-	m.must(m.lab.Start(m.Context(), clone))
-	const unmark = "systemctl stop pgctl; rm /var/lib/pgctl/duplicate; sync -f /var/lib/pgctl"
-	_, err := m.lab.Exec(m.Context(), clone, "sh", "-c", unmark)
-	m.must(err)
-	m.must(m.lab.Kill(m.Context(), clone))
-
-	clone.Address = address
-	m.must(m.lab.Start(m.Context(), clone))
 }
 
 // checkKeptOut checks that a machine knows that it is a duplicate, and has neither PostgreSQL nor Raft running.
@@ -425,7 +428,7 @@ func TestReturningDuplicateStandsDown(t *testing.T) {
 
 	m.must(m.lab.Freeze(t.Context(), original))
 	m.checkRows()
-	clone.Address = original.Address
+	m.must(m.lab.ShareAddress(clone, original))
 	m.must(m.lab.Start(t.Context(), clone))
 	m.awaitProblems()
 

@@ -239,7 +239,8 @@ func (in *installer) hasQuorum(ctx context.Context) bool {
 	return err == nil
 }
 
-// checkVacated refuses if this machine or one of the hosts finds the daemon of t at its former address.
+// checkVacated refuses if this machine or one of the hosts finds the daemon of t at its former address, or another
+// machine that is t admits a login there. Without a daemon, that one may still run a primary.
 func (in *installer) checkVacated(ctx context.Context, t *target) error {
 	dialers := []dialFunc{new(net.Dialer).DialContext}
 	for _, other := range in.targets {
@@ -256,14 +257,32 @@ func (in *installer) checkVacated(ctx context.Context, t *target) error {
 	for n, dial := range dialers {
 		wg.Go(func() { found[n] = hostAt(ctx, dial, address, in.installation.ca) })
 	}
+	hasTwin := in.hasTwin(ctx, t)
 	wg.Wait()
 
-	if !slices.Contains(found, t.entry.Name) {
+	if !hasTwin && !slices.Contains(found, t.entry.Name) {
 		return nil
 	}
 	return model.Errorf(model.CodeRefused, "the host still answers at its old address %s", t.formerAddress).
 		WithHint("nothing was changed. If the machine at %s is a copy, power off one of the two for good; "+
 			"if it has both addresses, run systemctl stop pgctl on it", t.entry.Address)
+}
+
+// hasTwin reports whether the former SSH route of t leads to another machine with a certificate of that host.
+func (in *installer) hasTwin(ctx context.Context, t *target) bool {
+	if in.SSH == nil || t.formerRoute.Address == "" || t.formerRoute == t.entry.SSH {
+		return false
+	}
+	remote, err := in.SSH.DialKnown(ctx, t.formerRoute)
+	if err != nil {
+		return false
+	}
+	defer remote.Close()
+
+	files, err := remote.Run(ctx, "cat "+host.CertificatePath+" "+host.CAPath+" /proc/sys/kernel/random/boot_id", nil)
+	name, _ := identify(&host.Facts{Certificate: files}, t.entry.Address)
+	isOurs := strings.Contains(files, strings.TrimSpace(in.installation.Certificate))
+	return err == nil && isOurs && name == t.entry.Name && !strings.Contains(files, t.facts.BootID)
 }
 
 // hostAt returns the name of the installation's host whose daemon listens at address, or "" if anything else or nothing
