@@ -79,6 +79,9 @@ func (w *World) acknowledge(h int, c waiter) {
 	if w.oracle.ackerByEpoch == nil {
 		w.oracle.ackerByEpoch = map[model.Epoch]model.Incarnation{}
 	}
+	if w.actsOnLostUpdates(h) {
+		return
+	}
 	switch other, known := w.oracle.ackerByEpoch[epoch]; {
 	case !known:
 		w.oracle.ackerByEpoch[epoch] = p.incarnation
@@ -145,6 +148,8 @@ func (w *World) checkPromotion(v *ha.View, next *model.Leadership) {
 	case next.Phase == model.Steady && w.CrossDataCenter && healthy > 0 && next.Rule.Acks > 0 &&
 		!w.spansDataCenters(w.raft.latest(), next.Rule) && v.PhaseAge < ha.ProgressTimeout:
 		w.violate("I1: primary %s ignores %d healthy standbys in other data centers", next.Primary, healthy)
+	case next.Phase == model.Recruiting && next.History[len(next.History)-1].Comparison != nil:
+		// A member that has missed the comparison may have more WAL.
 	case next.Phase == model.Recruiting && rewound && primary != nil && primary.Failure == "" &&
 		primary.PortError == "" && primary.Promoted != nil &&
 		primary.Promoted.Epoch == v.Leadership.Epoch &&
@@ -156,6 +161,7 @@ func (w *World) checkPromotion(v *ha.View, next *model.Leadership) {
 // observeLeadership counts and checks a committed leadership change.
 func (w *World) observeLeadership(old, next model.Leadership) {
 	phase := phaseOf(old, next)
+	w.checkNoFalseAlarm(&next)
 	w.timelineReused = w.timelineReused || w.restored && next.Phase == model.Promoting
 	if phase != "" {
 		w.Tally.Phases[phase]++
@@ -234,6 +240,10 @@ func (w *World) checkReadFencing() {
 
 // checkDurability checks I1: the primary on h has every acknowledged commit.
 func (w *World) checkDurability(h int, l model.Leadership) {
+	if w.reverts.happened {
+		w.strandCommits(h)
+		return
+	}
 	if w.dataLost(h) || l.Mode == model.Lease {
 		return // a later primary is checked instead
 	}
