@@ -27,6 +27,7 @@ const (
 type ServerStatus struct {
 	Name        string       `json:"name"`
 	Incarnation string       `json:"incarnation"`
+	Address     string       `json:"address"` // host:port
 	Generation  uint64       `json:"generation"`
 	Empty       bool         `json:"empty"`     // it has neither a log nor a snapshot
 	HasLeader   bool         `json:"hasLeader"` // it is, or is in contact with, the Raft leader
@@ -53,6 +54,7 @@ func (s *Store) Status() (ServerStatus, error) {
 	return ServerStatus{
 		Name:        s.name,
 		Incarnation: self.Incarnation,
+		Address:     s.address,
 		Generation:  self.Generation,
 		Empty:       s.raft.LastIndex() == 0,
 		HasLeader:   leader != "",
@@ -82,7 +84,7 @@ func (s ServerStatus) HasMember(name, incarnation string) bool {
 func (s *Store) PeerStatus(ctx context.Context, address string) (status ServerStatus, err error) {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	err = s.query(ctx, address, opStatus, nil, &status)
+	err = s.query(ctx, address, opStatus, Peer{Name: s.name, Address: s.address}, &status)
 	return status, err
 }
 

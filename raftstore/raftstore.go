@@ -146,7 +146,7 @@ func Open(c Config) (*Store, error) {
 	s.start(s.trackLeadership, s.expediteElections, s.proposeBatches, s.deliverResults, s.announceCommits,
 		s.confirmReads, s.snapshotBySize, s.enforceRevocations, s.watchDisk, s.screenRequests, s.tendEvidence,
 		s.yieldToNewerLog,
-		func() { s.bootstrap(&c) }, func() { s.watchMembership(&c) })
+		func() { s.bootstrap(&c) }, func() { s.watchMembership(&c) }, func() { s.followMoves(&c) })
 	return s, nil
 }
 

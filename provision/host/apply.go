@@ -99,6 +99,8 @@ func (s Step) execute(ctx context.Context) error {
 		return setStateAside(ctx, s.Path)
 	case RemoveProgram:
 		return removeProgram(ctx)
+	case LeaveAddress:
+		return leaveAddress(ctx, s.Path)
 	case Reboot:
 		return run(ctx, "systemctl", "--no-block", "reboot")
 	}
