@@ -43,6 +43,8 @@ type Transfer struct {
 	// Progress gets the bytes that have just been compared and their total, from several goroutines.
 	Progress func(n, total int64)
 	Durable  bool // see [Target.Finish]
+	// AllWAL adds the WAL that the source has on its timeline beyond the end of the backup, replayed or not.
+	AllWAL bool
 	// Open, if not nil, opens a file of the source, which is on the same host. The copy then shares its blocks by reflink,
 	// and verifies no page. Run fails with ErrNoReflink if that is impossible.
 	Open func(path string) (*os.File, error)
@@ -103,6 +105,11 @@ func (c *Transfer) Run(ctx context.Context) (fetched int64, damage string, err e
 	}
 	if err := stream.receiveWhile(ctx, filepath.Join(c.Dir, "pg_wal"), start, copyAndStop); err != nil {
 		return fetched, "", err
+	}
+	if c.AllWAL {
+		if err := stream.fetchRest(ctx); err != nil {
+			return fetched, "", err
+		}
 	}
 
 	if c.Source.DatabasesChanged {

@@ -15,7 +15,7 @@ import (
 // checkRepairable applies wal.CopyCheck to the WAL that has been received, from the start of a backup to its end.
 func (s *walStream) checkRepairable(ctx context.Context, start, end model.LSN) error {
 	open := func(page model.LSN) (io.ReadCloser, error) {
-		f, err := os.Open(filepath.Join(s.dir, wal.SegmentName(s.timeline, page, s.segmentSize)))
+		f, err := os.Open(filepath.Join(s.dir, s.segmentName(page)))
 		if err != nil {
 			return nil, err
 		}

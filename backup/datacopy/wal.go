@@ -24,10 +24,12 @@ import (
 // walStream receives the WAL of a copy while that runs, so that the source need not keep it for hours. See "Streaming
 // Replication Protocol" in the manual.
 type walStream struct {
+	source      *Session
 	conn        *pgconn.PgConn
 	slot        string
 	timeline    model.Timeline
-	history     []byte
+	history     []byte                // the content of its history file
+	ancestors   model.TimelineHistory // the same, parsed
 	segmentSize int64
 
 	dir      string
@@ -41,7 +43,7 @@ func openStream(ctx context.Context, source *Session, slot string) (*walStream, 
 		return nil, err
 	}
 
-	s := &walStream{conn: conn, slot: slot, segmentSize: source.SegmentSize}
+	s := &walStream{source: source, conn: conn, slot: slot, segmentSize: source.SegmentSize}
 	if slot == "" {
 		s.slot = fmt.Sprint("copy_", conn.PID())
 		_, err = query(ctx, conn, "CREATE_REPLICATION_SLOT "+s.slot+" TEMPORARY PHYSICAL (RESERVE_WAL)")
@@ -64,7 +66,11 @@ func (s *walStream) identify(ctx context.Context) error {
 	}
 
 	history, err := pglogrepl.TimelineHistory(ctx, s.conn, system.Timeline)
+	if err != nil {
+		return err
+	}
 	s.history = history.Content
+	s.ancestors, err = model.ParseHistory(string(s.history))
 	return err
 }
 
@@ -83,11 +89,16 @@ func (s *walStream) receiveWhile(
 		}
 	}
 
+	from, err := s.fetchAncestors(ctx, start)
+	if err != nil {
+		return err
+	}
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	stopped := make(chan struct{})
 	go func() {
 		defer close(stopped)
-		err := s.receive(ctx, start-start%model.LSN(s.segmentSize))
+		err := s.receive(ctx, from)
 		cancel(fmt.Errorf("receive WAL: %w", err))
 	}()
 
