@@ -3,6 +3,7 @@ package instance
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/pgctl/pgctl/node"
 )
@@ -14,16 +15,18 @@ type portGate interface {
 }
 
 // clientGate blocks the instance's port while it is closed or stopping, so that clients move on to the next host.
-// Cluster members are exempt.
+// Cluster members are exempt, and so are the hosts that are copying the cluster for a clone.
 type clientGate struct {
 	ports   portGate
 	state   *stateStore
 	cluster *clusterCache
 
+	cloneAddresses func(cluster string) []string // see Hooks
+
 	applied string // fingerprint of the last update; guarded by stateStore.mu
 }
 
-// Reconcile applies changes of the member addresses.
+// Reconcile applies changes of the exempt addresses.
 func (g *clientGate) Reconcile(context.Context, node.Task) error {
 	g.refresh()
 	return nil
@@ -43,9 +46,16 @@ func (g *clientGate) block() {
 func (g *clientGate) release(port int) { g.ports.Unblock(port) }
 
 func (g *clientGate) setLocked(open bool) {
-	port, members := g.cluster.endpoints()
-	desired := fmt.Sprint(open, port, members)
-	if len(members) == 0 || desired == g.applied {
+	port, exempt := g.cluster.endpoints()
+	if len(exempt) == 0 {
+		return
+	}
+	if g.cloneAddresses != nil {
+		exempt = withLoopback(slices.Concat(exempt, g.cloneAddresses(g.cluster.get().Name)))
+	}
+
+	desired := fmt.Sprint(open, port, exempt)
+	if desired == g.applied {
 		return
 	}
 
@@ -53,6 +63,6 @@ func (g *clientGate) setLocked(open bool) {
 	if open {
 		g.ports.Unblock(port)
 	} else {
-		g.ports.Block(port, members)
+		g.ports.Block(port, exempt)
 	}
 }

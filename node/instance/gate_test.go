@@ -35,3 +35,23 @@ func TestGateBlocksClosedInstance(t *testing.T) {
 		t.Errorf("%q", []string(reported))
 	}
 }
+
+// A closed instance can be cloned, so its port admits the hosts of the clone while they copy it.
+func TestGateAdmitsCloneHosts(t *testing.T) {
+	b := newFixture(t)
+	var reported recordingGate
+	var clones []string
+	b.deps.Gate = &reported
+	b.deps.Hooks.CloneAddresses = func(string) []string { return slices.Clone(clones) }
+	s := b.start(false)
+
+	clones = []string{"10.0.0.2"}
+	s.gate.refresh()
+	clones = nil
+	s.gate.refresh()
+
+	const shut = "blocked except [127.0.0.1]"
+	if want := []string{shut, "blocked except [10.0.0.2 127.0.0.1]", shut}; !slices.Equal(reported, want) {
+		t.Errorf("%q", []string(reported))
+	}
+}

@@ -141,7 +141,7 @@ func DataLink(dataDir string, c *model.Cluster) string {
 }
 
 func (c *components) connect(deps Deps) {
-	c.gate = &clientGate{ports: deps.Gate, state: c.state, cluster: c.cluster}
+	c.gate = &clientGate{ports: deps.Gate, state: c.state, cluster: c.cluster, cloneAddresses: c.hooks.CloneAddresses}
 	c.config = &configurator{
 		env:        c.env,
 		state:      c.state,
