@@ -127,9 +127,10 @@ type CloneRequest struct {
 	// SameSpec gives the copy the instances, virtual IPs, poolers and backups of its source, instead of only one instance.
 	SameSpec bool `json:"sameSpec,omitempty"`
 	// As in spec.clone:
-	Thin    bool   `json:"thin,omitempty"`
-	Expires string `json:"expires,omitempty"`
-	Mask    string `json:"mask,omitempty"`
+	Instance string `json:"instance,omitempty"`
+	Thin     bool   `json:"thin,omitempty"`
+	Expires  string `json:"expires,omitempty"`
+	Mask     string `json:"mask,omitempty"`
 }
 
 // CloneManifest is the response to a CloneRequest.

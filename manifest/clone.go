@@ -25,7 +25,7 @@ var cloneSection = section{
 		bind("spec.clone.cluster", func(s *spec) *string { return &s.Clone.Cluster },
 			clusterNames.read, text("Cluster whose data the new cluster starts with")).causes(EffectNone, onlyNewClusters),
 		bind("spec.clone.uid", func(s *spec) *string { return &s.Clone.UID },
-			(*reader).cloneUID, scalar("Selects one of several clusters that had that name")).
+			(*reader).cloneLabel, scalar("Selects one of several clusters that had that name")).
 			causes(EffectNone, onlyNewClusters),
 		bindAs("spec.clone.timestamp", func(s *spec) *time.Time { return &s.Clone.Time },
 			(*reader).cloneTime, formatTime, scalar("Time up to which to restore, with a zone")).
@@ -39,6 +39,8 @@ var cloneSection = section{
 		bind("spec.clone.salvage", func(s *spec) *bool { return &s.Clone.Salvage },
 			func(r *reader, p *element, into *bool) { *into, _ = r.boolean(p) },
 			boolean("Restore the rest if blocks of the backup are lost")).causes(EffectNone, onlyNewClusters),
+		bind("spec.clone.instance", func(s *spec) *string { return &s.Clone.Instance }, (*reader).cloneLabel,
+			scalar("Running instance to copy, with all WAL that it has")).causes(EffectNone, onlyNewClusters),
 		bind("spec.clone.thin", func(s *spec) *bool { return &s.Clone.Thin },
 			func(r *reader, p *element, into *bool) { *into, _ = r.boolean(p) },
 			boolean("Share the blocks of a running instance, on XFS or Btrfs")).causes(EffectNone, onlyNewClusters),
@@ -60,7 +62,7 @@ var cloneSection = section{
 	diff:  diffClone,
 }
 
-func (r *reader) cloneUID(p *element, into *string) {
+func (r *reader) cloneLabel(p *element, into *string) {
 	if s, ok := r.scalar(p); ok && r.matches(p, s, dnsLabels) {
 		*into = s
 	}

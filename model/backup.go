@@ -81,6 +81,9 @@ type Clone struct {
 	// Salvage leaves the pages empty whose blocks are lost, if no intact backup reaches the target.
 	Salvage bool `json:"salvage,omitempty"`
 
+	// Instance names a running instance of Cluster. The clone gets all WAL that it has, and nothing from elsewhere.
+	Instance string `json:"instance,omitempty"`
+
 	Thin    bool          `json:"thin,omitempty"`    // share the blocks of a running instance, by reflink
 	Expires time.Duration `json:"expires,omitempty"` // the copy is deleted this long after its creation; 0: never
 	Mask    string        `json:"mask,omitempty"`    // a psql script that runs in the copy before it opens
@@ -98,6 +101,8 @@ type Origin struct {
 	Live       bool       `json:"live,omitempty"` // the running source is copied instead
 
 	Host string `json:"host,omitempty"` // on which a thin clone is made
+
+	Incarnation Incarnation `json:"incarnation,omitempty"` // that of Clone.Instance when the clone was requested
 
 	// Fallback is the other repository of the source, which is tried if Repository fails or lacks WAL.
 	Fallback Repository `json:"fallback,omitzero"`

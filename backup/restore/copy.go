@@ -3,8 +3,10 @@ package restore
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
+	"syscall"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -36,7 +38,11 @@ type LiveClone struct {
 	Conninfo string `json:"conninfo"`          // of a role with REPLICATION
 	Primary  string `json:"primary,omitempty"` // like Conninfo; the copy gets all that this has committed
 	DataDir  string `json:"dataDir,omitempty"` // of the source, whose blocks are shared if the file system can
+	AllWAL   bool   `json:"allWAL,omitempty"`  // see datacopy.Transfer
 	Thin     *Thin  `json:"thin,omitempty"`
+
+	// MayBeClosed is true if the source may be closed to clients. Its port then refuses this host until it admits it.
+	MayBeClosed bool `json:"mayBeClosed,omitempty"`
 }
 
 // Thin makes a copy share the blocks of its source, which is on the same host.
@@ -87,7 +93,10 @@ func (c LiveClone) Into(ctx context.Context, dir string, report func(RestoreUpda
 
 func (c LiveClone) copyFiles(ctx context.Context, w workspace) (RestoreUpdate, error) {
 	w.report(datacopy.Progress{Step: stepConnect})
-	source, err := connectOnceAdmitted(ctx, c.Conninfo)
+	source, err := c.connectOnceAdmitted(ctx, c.Conninfo)
+	if sqlState(err) == invalidPassword {
+		err = fmt.Errorf("the source has another replication password than its cluster has now: %w", err)
+	}
 	if err != nil {
 		return RestoreUpdate{}, err
 	}
@@ -96,7 +105,7 @@ func (c LiveClone) copyFiles(ctx context.Context, w workspace) (RestoreUpdate, e
 		return RestoreUpdate{}, err
 	}
 
-	files := &datacopy.Transfer{Source: source}
+	files := &datacopy.Transfer{Source: source, AllWAL: c.AllWAL}
 	switch {
 	case c.Thin != nil:
 		files.Open = func(path string) (*os.File, error) { return control.OpenServed(c.Thin.Files, path) }
@@ -205,7 +214,7 @@ func (c LiveClone) catchUp(ctx context.Context, source *datacopy.Session, report
 	}
 
 	report(datacopy.Progress{Step: "waiting for the standby to replay a checkpoint"})
-	primary, err := connectOnceAdmitted(ctx, c.Primary)
+	primary, err := c.connectOnceAdmitted(ctx, c.Primary)
 	if err != nil {
 		return err
 	}
@@ -213,13 +222,26 @@ func (c LiveClone) catchUp(ctx context.Context, source *datacopy.Session, report
 	return source.CatchUp(ctx, primary)
 }
 
-func connectOnceAdmitted(ctx context.Context, conninfo string) (*datacopy.Session, error) {
-	const rejected = "28000" // invalid_authorization_specification
+// The SQLSTATEs with which PostgreSQL refuses a login.
+const (
+	notAuthorized   = "28000"
+	invalidPassword = "28P01"
+)
+
+// sqlState returns the code of an error from PostgreSQL, or "".
+func sqlState(err error) string {
+	if pgErr, ok := errors.AsType[*pgconn.PgError](err); ok {
+		return pgErr.Code
+	}
+	return ""
+}
+
+func (c LiveClone) connectOnceAdmitted(ctx context.Context, conninfo string) (*datacopy.Session, error) {
 	began := time.Now()
 	for {
 		s, err := datacopy.Connect(ctx, conninfo)
-		pgErr, ok := errors.AsType[*pgconn.PgError](err)
-		awaitsAdmission := ok && pgErr.Code == rejected
+		isBlocked := c.MayBeClosed && errors.Is(err, syscall.ECONNREFUSED)
+		awaitsAdmission := isBlocked || sqlState(err) == notAuthorized
 		if !awaitsAdmission || time.Since(began) > admissionTimeout {
 			return s, err
 		}

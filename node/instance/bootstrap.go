@@ -79,7 +79,7 @@ func (s *bootstrapSteps) restore(ctx context.Context, cluster model.Cluster) err
 	details := model.EventDetails{Reached: latest.Reached}
 	if latest.Reached != "" && origin.Live {
 		s.detailedEventf(model.SeverityInfo, model.EventBackupRestored, details,
-			"copied %s up to %s", origin.Clone.Cluster, latest.Reached)
+			"copied %s up to %s", cmp.Or(origin.Clone.Instance, origin.Clone.Cluster), latest.Reached)
 	} else if latest.Reached != "" {
 		details.BackupOf = origin.Clone.Cluster
 		s.detailedEventf(model.SeverityInfo, model.EventBackupRestored, details,

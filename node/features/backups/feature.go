@@ -89,7 +89,7 @@ func New(env feature.Env, offline bool) feature.Feature {
 
 func planner(offline bool) feature.Planner {
 	p := feature.Planner{
-		Prepare:     []feature.Step{planData, checkPromotion, prepareWorkers, warnOfPasswords},
+		Prepare:     []feature.Step{planData, checkInstanceRuns, checkPromotion, prepareWorkers, warnOfPasswords},
 		Verify:      []feature.Step{checkKeys},
 		Review:      []feature.ReviewFunc{reviewWAL, reviewLastWAL},
 		BeforeStore: []feature.StoreFunc{flushBeforeLeaving},

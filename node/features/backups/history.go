@@ -155,6 +155,7 @@ func (h handlers) cloneManifest(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	target.Instance = request.Instance
 	target.Thin = request.Thin
 	target.Mask = request.Mask
 	if request.Expires != "" {
@@ -285,12 +286,15 @@ func resolveSource(state *raftstore.State, caller model.Caller, wanted *model.Cl
 	known := namesCurrent || slices.ContainsFunc(l.history, func(e model.SeriesEntry) bool {
 		return cmp.Or(target.UID, e.UID) == e.UID && len(e.Backups) > 0
 	})
+	needsRunning := target.Thin || target.Instance != ""
 	switch {
-	case target.Thin && !namesCurrent:
+	case needsRunning && !namesCurrent:
 		return "", model.Errorf(model.CodeNotFound, "cluster %s does not exist", target.Cluster).At("spec.clone.cluster")
-	case target.Thin && l.cluster.Spec.Version != version:
+	case needsRunning && l.cluster.Spec.Version != version:
 		return "", model.Invalid("spec.postgresql.version", "must be %d, like that of %s", l.cluster.Spec.Version,
 			target.Cluster)
+	case target.Instance != "":
+		return planInstanceCopy(state, l.cluster, l.cluster.Generation(leadership, nil), wanted)
 	case target.Thin:
 		return planCopy(l.cluster, l.cluster.Generation(leadership, nil), wanted)
 	case !known && (caller.Team != "" || !wanted.Spec.Backup.Enabled()):

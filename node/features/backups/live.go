@@ -6,12 +6,16 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/backup/restore"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/raftstore"
 )
+
+const instanceField = "spec.clone.instance"
 
 // planCopy makes wanted a copy of the running cluster source.
 func planCopy(source *model.Cluster, current model.Generation, wanted *model.Cluster) (string, error) {
@@ -31,19 +35,95 @@ func planCopy(source *model.Cluster, current model.Generation, wanted *model.Clu
 	return "a copy of the running cluster " + source.Name, nil
 }
 
+// planInstanceCopy makes wanted a copy of the instance of source that its spec names.
+func planInstanceCopy(
+	state *raftstore.State, source *model.Cluster, current model.Generation, wanted *model.Cluster,
+) (string, error) {
+	origin := wanted.Status.Data.Origin
+	i, exists := state.Instance(origin.Clone.Instance)
+	switch {
+	case !exists || i.Cluster != source.Name:
+		return "", model.Errorf(model.CodeNotFound, "cluster %s has no instance %s", source.Name, origin.Clone.Instance).
+			At(instanceField).WithHint("pgctl status %s lists its instances", source.Name)
+	case !isRunning(source):
+		return "", notRunningError(source.Name, i.Name)
+	}
+
+	origin.Incarnation = i.Incarnation
+	_, err := planCopy(source, current, wanted)
+	return "a copy of the running instance " + i.Name + ", with all WAL that it has", err
+}
+
+// checkCloneInstance refuses the fields that contradict the copy of a named instance.
+func checkCloneInstance(spec *model.ClusterSpec) error {
+	switch clone := spec.Clone; {
+	case clone.Instance == "":
+		return nil
+	case clone.HasTarget() || clone.Backup != "" || clone.Salvage:
+		return model.Invalid(instanceField, "copies all that the instance has, so it excludes a target, a backup and salvage")
+	case clone.Thin:
+		return model.Invalid(instanceField, "cannot be combined with spec.clone.thin")
+	case spec.Standby.Enabled():
+		return model.Invalid(instanceField, "cannot be combined with spec.standby")
+	}
+	return nil
+}
+
+// checkInstanceRuns refuses a new clone of a named instance that cannot be read now.
+func checkInstanceRuns(p *feature.Plan) (warnings []string, err error) {
+	origin := p.Wanted.Status.Data.Origin
+	if p.Current != nil || origin == nil || origin.Clone.Instance == "" {
+		return nil, nil
+	}
+
+	runs := func(l api.LiveStatus) bool {
+		return l.Incarnation == origin.Incarnation && l.Current().State == api.StateRunning
+	}
+	if !slices.ContainsFunc(p.LiveStatus(origin.Clone.Cluster), runs) {
+		return nil, notRunningError(origin.Clone.Cluster, origin.Clone.Instance)
+	}
+	return nil, nil
+}
+
+func notRunningError(cluster, instance string) error {
+	return model.Errorf(model.CodeRefused, "instance %s is not running", instance).At(instanceField).
+		WithHint("see pgctl status %s", cluster)
+}
+
+// copySources returns the instance that a live clone copies, and the one whose commits the copy must have. They differ
+// if a standby stands in for the primary. It returns CodeUnavailable if that is needed and missing, and a permanent
+// failure if a named instance no longer has the data that it had.
+func copySources(state *raftstore.State, origin *model.Origin) (copied, latest model.Instance, err error) {
+	cluster := origin.Clone.Cluster
+	if name := origin.Clone.Instance; name != "" {
+		copied, _ = state.Instance(name)
+		if copied.Incarnation != origin.Incarnation {
+			err = model.PermanentFailure(fmt.Errorf("instance %s has been removed or reinitialized", name))
+		}
+		return copied, copied, err
+	}
+
+	primary, _ := state.Primary(cluster)
+	if host, _ := state.Host(primary.Host); host.Address == "" || primary.Desired == model.DesiredStopped {
+		return copied, latest, model.Errorf(model.CodeUnavailable, "cluster %s has no primary", cluster)
+	}
+	l, _ := state.Leadership(cluster)
+	return instanceToCopy(&l, slices.Collect(state.Instances(cluster))), primary, nil
+}
+
 // copyJob returns the job that copies an instance of a live clone's source. A standby might lack the latest commits,
-// so the copy of one waits for them.
+// so the copy of one waits for them, unless the clone names it.
 func (a *Agent) copyJob(ctx context.Context, c model.Cluster, pg *control.Handle) (control.Restore, error) {
 	state := a.Store.State()
+	origin := c.Status.Data.Origin
 	source, ok := state.CopySource(&c)
 	if !ok {
 		return control.Restore{}, model.Errorf(model.CodeNotFound, "cluster %s has been deleted or replaced",
-			c.Status.Data.Origin.Clone.Cluster)
+			origin.Clone.Cluster)
 	}
-	primary, _ := state.Primary(source.Name)
-	host, _ := state.Host(primary.Host)
-	if host.Address == "" || primary.Desired == model.DesiredStopped {
-		return control.Restore{}, model.Errorf(model.CodeUnavailable, "cluster %s has no primary", source.Name)
+	copied, latest, err := copySources(state, origin)
+	if err != nil {
+		return control.Restore{}, err
 	}
 
 	passwords, err := a.Passwords(ctx, source.Name)
@@ -60,17 +140,19 @@ func (a *Agent) copyJob(ctx context.Context, c model.Cluster, pg *control.Handle
 		return config.GoConninfo(from)
 	}
 
-	l, _ := state.Leadership(source.Name)
-	copied, _ := state.Host(instanceToCopy(&l, slices.Collect(state.Instances(source.Name))).Host)
+	copiedHost, _ := state.Host(copied.Host)
+	latestHost, _ := state.Host(latest.Host)
 	job := control.Restore{Access: []byte(control.PassfileLine("*", passwords[config.ReplicationRole]))}
 	request := restore.LiveClone{
 		Postgres:    replayServer(&c, pg),
 		Layout:      restore.Layout{Incarnation: pg.Incarnation},
 		PostRestore: postRestoreFor(&c, pg),
-		Conninfo:    conninfo(copied.Address),
-		Primary:     conninfo(host.Address),
+		Conninfo:    conninfo(copiedHost.Address),
+		Primary:     conninfo(latestHost.Address),
+		AllWAL:      origin.Clone.Instance != "",
+		MayBeClosed: origin.Clone.Instance != "",
 	}
-	if c.Status.Data.Origin.Clone.Thin {
+	if origin.Clone.Thin {
 		request.Thin = &restore.Thin{}
 		request.Conninfo = conninfo(a.Address)
 		request.Thin.Files, job.Done, err = a.serveFiles(source.Name, pg)

@@ -100,6 +100,9 @@ func Prepare(state *raftstore.State, caller model.Caller, current, wanted *model
 	if err := checkSecond(spec.Backup); err != nil {
 		return "", err
 	}
+	if err := checkCloneInstance(spec); current == nil && err != nil {
+		return "", err
+	}
 
 	wanted.Status.Data.Origin = nil
 	switch {

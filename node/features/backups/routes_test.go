@@ -88,6 +88,36 @@ func TestSourceAdmitsLiveCloneOnlyWhileItIsCopied(t *testing.T) {
 	}
 }
 
+func TestCloneOfNamedInstance(t *testing.T) {
+	store := newStore(t, "1")
+	commit(t, store, raftstore.PutCluster{Cluster: model.Cluster{Name: "other", Spec: model.ClusterSpec{Instances: 1}}})
+	for cluster, incarnation := range map[string]model.Incarnation{"shop": "aaaaaaaa", "other": "bbbbbbbb"} {
+		i := model.Instance{Name: cluster + "-0", Cluster: cluster, Host: "db1", Incarnation: incarnation}
+		commit(t, store, raftstore.SetInstances{Cluster: cluster, Put: []model.Instance{i}})
+	}
+
+	wanted := cloneOf(model.Clone{Cluster: "shop", Instance: "shop-0"})
+	_, err := backups.Prepare(store.State(), model.Caller{}, nil, wanted)
+	if origin := wanted.Status.Data.Origin; err != nil || !origin.Live || origin.Incarnation != "aaaaaaaa" {
+		t.Errorf("the origin is %+v; error: %v", origin, err)
+	}
+
+	for clone, want := range map[model.Clone]model.Code{
+		{Cluster: "shop", Instance: "shop-1"}:                model.CodeNotFound,
+		{Cluster: "shop", Instance: "other-0"}:               model.CodeNotFound,
+		{Cluster: "gone", Instance: "shop-0"}:                model.CodeNotFound,
+		{Cluster: "shop", Instance: "shop-0", UID: "8"}:      model.CodeNotFound,
+		{Cluster: "shop", Instance: "shop-0", LSN: 200}:      model.CodeInvalid,
+		{Cluster: "shop", Instance: "shop-0", Backup: "1"}:   model.CodeInvalid,
+		{Cluster: "shop", Instance: "shop-0", Salvage: true}: model.CodeInvalid,
+		{Cluster: "shop", Instance: "shop-0", Thin: true}:    model.CodeInvalid,
+	} {
+		if _, err := backups.Prepare(store.State(), model.Caller{}, nil, cloneOf(clone)); model.CodeOf(err) != want {
+			t.Errorf("%+v: %v, want %s", clone, err, want)
+		}
+	}
+}
+
 func TestDeleteAndRestoreRequests(t *testing.T) {
 	type call struct{ method, path, body, want string }
 	run := func(store *raftstore.Store, calls ...call) {
