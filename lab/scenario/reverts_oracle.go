@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -103,13 +104,21 @@ func (r *revertRound) judge(ctx context.Context) error {
 	return nil
 }
 
-// judgeLateEvidence requires a problem about the rows, and a history that admits their loss.
-func (r *revertRound) judgeLateEvidence(ctx context.Context, _ rows) error {
+// judgeLateEvidence requires a problem that tells how to read the rows, and a history that admits their loss.
+func (r *revertRound) judgeLateEvidence(ctx context.Context, recoverable rows) error {
 	problem, err := r.waitForProblem(ctx, "commits-missing")
 	if err != nil {
 		return err
 	}
 	r.logf("%s: %s; %s", problem.Message, problem.Reason, problem.Hint)
+
+	found, err := r.readInClone(ctx, problem.Hint)
+	if err != nil {
+		return err
+	}
+	if absent := slices.DeleteFunc(slices.Clone(recoverable), found.has); len(absent) > 0 {
+		return fmt.Errorf("the clone lacks %d of the %d rows", len(absent), len(recoverable))
+	}
 
 	return r.poll(ctx, "the history to admit the loss", func(ctx context.Context) error {
 		history, err := r.api.Incidents(ctx, r.cluster, client.Recent{Since: r.began.Format(time.RFC3339)})
@@ -119,6 +128,28 @@ func (r *revertRound) judgeLateEvidence(ctx context.Context, _ rows) error {
 		}
 		return err
 	})
+}
+
+var cloneCommand = regexp.MustCompile(`pgctl clone \S+ (\S+) --\w+ [\w-]+`)
+
+// readInClone runs the command for a clone that advice has, returns the writer's rows there, and deletes the clone.
+func (r *run) readInClone(ctx context.Context, advice string) (rows, error) {
+	match := cloneCommand.FindStringSubmatch(advice)
+	if match == nil {
+		return nil, errors.New("the hint has no command for a clone")
+	}
+	if err := r.runAdvice(ctx, match[0]); err != nil {
+		return nil, err
+	}
+
+	clone := &run{Env: &Env{Lab: r.Lab, api: r.api, cluster: match[1]}}
+	var err error
+	clone.before, err = clone.observe(ctx)
+	if err != nil {
+		return nil, err
+	}
+	found, err := clone.rowsOn(ctx, clone.before.primary)
+	return found, errors.Join(err, clone.deleteCluster(ctx))
 }
 
 // rowsOn returns the writer's rows on an instance, which need not admit clients.
@@ -199,7 +230,10 @@ func (r *run) settle(ctx context.Context) error {
 		}
 
 		for _, p := range status.Problems {
-			if p.Command != "" && slices.Contains(promise.RevertCodes, p.Code) {
+			switch {
+			case p.Code == "commits-missing":
+				err = errors.Join(err, r.runAdvice(ctx, "pgctl instance reinit "+p.Instance+" --yes"))
+			case p.Command != "" && slices.Contains(promise.RevertCodes, p.Code):
 				err = errors.Join(err, r.runAdvice(ctx, p.Command))
 			}
 		}
@@ -214,7 +248,9 @@ func (r *run) settle(ctx context.Context) error {
 			return err
 		}
 	}
-	return nil
+
+	_, err = r.pgctl(ctx, "system", "raft", "dismiss", "--yes") // a problem of the installation
+	return err
 }
 
 // waitForRedundancy waits until both standbys stream and count for commits, and updates r.before. Unlike WaitHealthy,
