@@ -476,10 +476,16 @@ var (
 		"A gossip message was refused.")
 	EventHostDrained = declareEvent("host.drained",
 		"A host is being drained of its instances.")
+	EventHostDuplicated = declareEvent("host.duplicated",
+		"Two machines report as one host.")
 	EventHostOvercommitted = declareEvent("host.overcommitted",
 		"A host takes an instance that it has no room for, to replace a lost one.")
+	EventHostRenumbered = declareEvent("host.renumbered",
+		"A host has a new address.")
 	EventHostUndrained = declareEvent("host.undrained",
 		"A host accepts instances again.")
+	EventHostUnique = declareEvent("host.unique",
+		"Only one machine reports as a host again.")
 	EventKeyRotated = declareEvent("key.rotated",
 		"A key or the intermediate CA of the installation is replaced.")
 	EventServerJoinFailed = declareEvent("server.join_failed",
@@ -494,6 +500,10 @@ var (
 		"A snapshot of the installation could not be saved.")
 	EventSnapshotSaved = declareEvent("snapshot.saved",
 		"Snapshots of the installation are saved, for the first time or after a failure.")
+	EventRevertStore = declareEvent("revert.store",
+		"The Raft servers went back in time, and have lost changes that a host had seen.")
+	EventRevertDismissed = declareEvent("revert.store-dismissed",
+		"An operator has dismissed the changes that a reverted store has lost.")
 	EventStoreBehind = declareEvent("store.behind",
 		"An instance reports a later epoch than the store has, so the store has lost updates.")
 	EventStoreRecovered = declareEvent("store.recovered",

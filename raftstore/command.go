@@ -67,6 +67,8 @@ var kinds = map[string]Command{
 	"host.put":             PutHost{},
 	"host.drain":           DrainHost{},
 	"host.disks":           ReportDisks{},
+	"host.duplicate":       ReportDuplicate{},
+	"host.renumber":        RenumberHost{},
 	"host.reboot":          PlanReboot{},
 	"host.remove":          RemoveHost{},
 	"leadership.set":       SetLeadership{},
@@ -125,6 +127,9 @@ var kinds = map[string]Command{
 	"restore.begin":  restoreBegin{},
 	"restore.chunk":  restoreChunk{},
 	"restore.commit": restoreCommit{},
+
+	"revert.record":  recordRevert{},
+	"revert.dismiss": DismissReverts{},
 }
 
 // kindNames is the inverse of kinds.

@@ -55,6 +55,12 @@ func Decide(v View) Decision {
 			"an instance reports epoch %d but the store is at epoch %d; the store has lost updates",
 			highestEpoch(v), l.Epoch)
 	}
+	if m, t := forgottenTimeline(&v); m != nil {
+		next := clone(v.Leadership)
+		next.Phase = model.Unknown
+		return commit(v, next, model.SeverityError, model.EventStoreBehind, m.Incarnation,
+			"%s has served on timeline %d, which the store does not know as steady; the store has lost updates", m.Instance, t)
+	}
 	if d, lost := markLostIncarnations(v); lost {
 		return d
 	}
@@ -208,9 +214,9 @@ func confirmedByMembers(v View, primary *Member) bool {
 		c.Version == rule.Version && rule.Acks > 0 && streaming >= rule.Acks
 }
 
-// highestEpoch returns the highest epoch that any member has acted on or promised.
+// highestEpoch returns the highest epoch that any member has acted on or promised, or that a reverted store has lost.
 func highestEpoch(v View) model.Epoch {
-	highest := model.Epoch(0)
+	highest := v.Leadership.ReservedEpoch
 	for _, m := range v.Members {
 		if !m.hasReport() {
 			continue // the report may even be from a deleted cluster of the same name
@@ -271,7 +277,7 @@ func refuse(r *Request, format string, args ...any) *model.Error {
 }
 
 func nextVersion(l *model.Leadership) uint64 {
-	version := l.Rule.Version
+	version := max(l.Rule.Version, l.ReservedRuleVersion)
 	for _, rule := range []*model.SyncRule{l.NextRule, l.Joint} {
 		if rule != nil {
 			version = max(version, rule.Version)

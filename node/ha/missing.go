@@ -33,10 +33,15 @@ func (o *Observation) AcknowledgedWAL(asynchronous bool) model.Position {
 	return model.Position{Timeline: o.End.Timeline, LSN: flushed[len(flushed)-acks]}
 }
 
+// acknowledged returns how far the instance knows its commits to have been acknowledged.
+func (v *InstanceView) acknowledged() model.Position {
+	return later(v.Local.Acknowledged, v.Postgres.Acknowledged)
+}
+
 // abandoned is WAL of a standby that lies beyond the fork of a later timeline.
 type abandoned struct {
 	by   model.TimelineRecord // the first steady timeline without it
-	fork model.LSN
+	fork model.Position
 	end  model.Position
 }
 
@@ -52,6 +57,9 @@ func abandonedWAL(v *InstanceView) (a abandoned, found bool) {
 		a.end = later(a.end, s.Position)
 	}
 	a.end = Rank(l, a.end, s.History.Parent())
+	if own, _ := l.Record(a.end.Timeline); own.State != model.TimelineSteady || !v.Local.AcceptsTimeline(l, s.Timeline) {
+		return a, false // it was promoted outside pgctl, or is on a forgotten timeline
+	}
 
 	at := slices.IndexFunc(l.History, func(r model.TimelineRecord) bool {
 		return r.State == model.TimelineSteady && r.Timeline > a.end.Timeline
@@ -61,9 +69,8 @@ func abandonedWAL(v *InstanceView) (a abandoned, found bool) {
 	}
 
 	a.by = l.History[at]
-	fork := Rank(l, model.Position{Timeline: a.by.Parent, LSN: a.by.Switch}, parentOf(l, a.by.Parent))
-	a.fork = fork.LSN
-	return a, fork.Timeline == a.end.Timeline && a.end.LSN > a.fork
+	a.fork = Rank(l, model.Position{Timeline: a.by.Parent, LSN: a.by.Switch}, parentOf(l, a.by.Parent))
+	return a, a.end.Compare(a.fork) > 0
 }
 
 // parentOf returns where timeline t forked, according to the store.
@@ -85,11 +92,10 @@ func missingWAL(v *InstanceView) *model.MissingWAL {
 	if !found {
 		return nil
 	}
-	acked := v.Local.Acknowledged
-	wasAcknowledged := a.by.Mode == model.Quorum && acked.Timeline == a.end.Timeline && acked.LSN > a.fork
+	wasAcknowledged := a.by.Mode == model.Quorum && v.acknowledged().Compare(a.fork) > 0
 	formerEnd := a.by.Comparison.FormerEnd
-	if wasAcknowledged || formerEnd != 0 && a.end.LSN > formerEnd {
-		return &model.MissingWAL{Instance: v.Self.Name, From: a.fork, To: a.end}
+	if wasAcknowledged || formerEnd != 0 && a.end.Compare(model.Position{Timeline: a.fork.Timeline, LSN: formerEnd}) > 0 {
+		return &model.MissingWAL{Instance: v.Self.Name, From: a.fork.LSN, To: a.end}
 	}
 	return nil
 }
@@ -144,11 +150,17 @@ func recordMissing(v View) (d Decision, due bool) {
 
 // missedBy returns the index in l.History of the timeline whose comparison would have found the missing WAL of m, or -1.
 func missedBy(l *model.Leadership, m *Member) int {
-	missing := m.Report.Missing
-	return slices.IndexFunc(l.History, func(r model.TimelineRecord) bool {
-		return r.State == model.TimelineSteady && r.Comparison != nil && r.Switch >= missing.From &&
-			slices.Contains(r.Comparison.Absent, m.Instance)
-	})
+	missed := -1
+	for i, r := range l.History {
+		switch {
+		case r.State != model.TimelineSteady || r.Comparison == nil:
+		case r.Switch == m.Report.Missing.From:
+			return i
+		case slices.Contains(r.Comparison.Absent, m.Instance): // m may be on a timeline that the store has forgotten
+			missed = i
+		}
+	}
+	return missed
 }
 
 // returnToFork handles the request to abandon a working primary for a member that has the commits which it lacks. asked

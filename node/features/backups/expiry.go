@@ -101,7 +101,7 @@ func (a *Agent) expireSeries(ctx context.Context, state *raftstore.State, e mode
 		return expiryInterval, nil
 	case e.Expiry == nil && (!expired || isShared) && !stillWritten:
 		return a.readBackEarlier(ctx, state, e)
-	case stillWritten, !settled, isShared, checkUnused(state, e) != nil:
+	case stillWritten, !settled, isShared, checkUnused(state, e) != nil, state.RevertedAt() != 0:
 		return heldInterval, nil
 	case e.Expiry == nil:
 		_, err := a.Store.Apply(ctx, raftstore.UpdateSeries{Entry: next})

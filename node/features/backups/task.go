@@ -472,6 +472,10 @@ func (t *attempt) expire(
 	created repository.CatalogUpdate,
 ) []model.BaseBackup {
 	state := t.Store.State()
+	if state.RevertedAt() != 0 { // a lost change may have extended the retention
+		return nil
+	}
+
 	stored, _ := state.Cluster(t.cluster.Name)
 	latest := currentSeries(state, &stored, stored.Repository(t.repository.Name))
 	l, _ := state.Leadership(stored.Name)

@@ -12,18 +12,20 @@ import (
 	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/model/voters"
 	"github.com/pgctl/pgctl/node/features/kits"
+	"github.com/pgctl/pgctl/node/health"
 )
 
 // view is the input of the checks, which do no I/O.
 type view struct {
-	now        time.Time
-	hosts      []model.Host
-	responsive map[string]bool // by host
-	servers    []voters.Host   // that vote
-	hasLeader  bool            // of Raft
-	evacuated  string          // see placement.EvacuatedDataCenter
-	clusters   []cluster
-	lowDisks   []api.Problem
+	now          time.Time
+	hosts        []model.Host
+	responsive   map[string]bool // by host
+	servers      []voters.Host   // that vote
+	hasLeader    bool            // of Raft
+	evacuated    string          // see placement.EvacuatedDataCenter
+	clusters     []cluster
+	lowDisks     []api.Problem
+	storeReverts []api.Problem
 	// diskFaults has the stalled and failed disks, by host.
 	diskFaults map[string]model.DiskFaults
 	// failingWebhooks has the last error of each webhook that keeps failing, by owner.
@@ -71,6 +73,9 @@ func (v *view) review() api.Checkup {
 			Name: "evacuation", Message: "primaries avoid data center " + v.evacuated,
 			Fix: "when it is fit again, run pgctl host rebalance --end-evacuation",
 		})
+	}
+	for _, p := range v.storeReverts {
+		out.Checks = append(out.Checks, api.Check{Name: string(p.Code), Message: p.Message + ": " + p.Reason, Fix: p.Hint})
 	}
 	for _, p := range v.lowDisks {
 		out.Checks = append(out.Checks, api.Check{Name: "disk-space", Message: p.Message + ": " + p.Reason, Fix: p.Hint})
@@ -128,10 +133,16 @@ func (v *view) checkServers() api.Check {
 func (v *view) checkHosts() api.Check {
 	for _, h := range v.hosts {
 		switch {
+		case h.Duplicate != "":
+			p := health.DuplicateProblem(&h)
+			return fail(p.Message, p.Hint+"; see "+p.Runbook)
 		case len(v.diskFaults[h.Name]) > 0:
 			return failDisk(h.Name, v.diskFaults[h.Name][0])
 		case !v.responsive[h.Name]:
 			return fail("host "+h.Name+" does not respond", "start its daemon, or run pgctl host remove "+h.Name)
+		case h.Unguarded:
+			return fail("the guard is not running on host "+h.Name+", so nothing stops a primary there if the daemon hangs",
+				"run pgctl up, or on that host: systemctl enable --now pgctl-guard")
 		case len(h.ClosedPAM) > 0:
 			return fail("PostgreSQL cannot read the PAM module on host "+h.Name+", so logins with a token fail there",
 				"run pgctl up, or on that host: chmod go+rX "+strings.Join(h.ClosedPAM, " "))

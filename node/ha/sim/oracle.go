@@ -148,6 +148,8 @@ func (w *World) checkPromotion(v *ha.View, next *model.Leadership) {
 	case next.Phase == model.Steady && w.CrossDataCenter && healthy > 0 && next.Rule.Acks > 0 &&
 		!w.spansDataCenters(w.raft.latest(), next.Rule) && v.PhaseAge < ha.ProgressTimeout:
 		w.violate("I1: primary %s ignores %d healthy standbys in other data centers", next.Primary, healthy)
+	case next.Phase == model.Recruiting && next.History[len(next.History)-1].Comparison != nil:
+		// A member that has missed the comparison may have more WAL.
 	case next.Phase == model.Recruiting && rewound && primary != nil && primary.Failure == "" &&
 		primary.PortError == "" && primary.Promoted != nil &&
 		primary.Promoted.Epoch == v.Leadership.Epoch &&
@@ -202,6 +204,7 @@ func (w *World) observeLeadership(old, next model.Leadership) {
 	if h < 0 {
 		return
 	}
+	w.reverts.unexamined[h] = false
 	if w.oracle.lossAccepted || protects { // excuse the commits lost so far
 		w.oracle.lossAccepted = false
 		w.oracle.forget(func(a ackedCommit) bool { return !w.hosts[h].pg.wal.has(a.id, a.position) })
