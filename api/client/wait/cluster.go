@@ -125,15 +125,20 @@ func (w Waiter) statuses(ctx context.Context, name string) (api.Statuses, error)
 	return api.Statuses{Meta: one.Meta, Clusters: []api.ClusterStatus{one.ClusterStatus}}, err
 }
 
-// Failover waits until the instance to is an open primary in an epoch after that of before. It fails with
-// CodeConflict if another one is.
+// Failover waits until the instance to is an open primary in an epoch after that of before, or in that of an election
+// that was still undecided. It fails with CodeConflict if another one is.
 func (w Waiter) Failover(ctx context.Context, before api.StatusResponse, to string) error {
-	w.hide = func(e model.Event) bool { return e.Epoch != 0 && e.Epoch <= before.Epoch } // they can be recorded late
+	first := before.Epoch + 1
+	if before.Phase == model.Recruiting {
+		first = before.Epoch
+	}
+
+	w.hide = func(e model.Event) bool { return e.Epoch != 0 && e.Epoch < first } // they can be recorded late
 	return w.Until(ctx, before.Name, before.Index, func(ctx context.Context) (bool, string, error) {
 		detail, err := w.Client.Cluster(ctx, before.Name, client.ReadOptions{})
 		primary := detail.OpenPrimary()
 		switch {
-		case primary == "" || detail.Leadership.Epoch <= before.Epoch:
+		case primary == "" || detail.Leadership.Epoch < first || detail.Leadership.Phase == model.Recruiting:
 			return false, "waiting for " + to + " to be promoted and to accept connections", err
 		case primary != to:
 			return false, "", model.Errorf(model.CodeConflict, "%s became primary instead of %s", primary, to).
