@@ -63,6 +63,10 @@ func revertScenarios() []Scenario {
 
 	lateWitness := revertPlan{reverted: []seat{0, 1}, restarted: []seat{2}, order: []seat{0, 1, 2}, late: true}
 
+	testCopies := revertScenario("revert: copies of all hosts in a test network", runTestCopies)
+	testCopies.heavy = true
+	testCopies.settings = "{archive_timeout: 1h}" // copies that find later WAL in the repository would not open
+
 	return []Scenario{
 		{Name: "revert of the primary", MaxGap: failoverGap, causes: revertCauses, fault: revertOf(0).inject},
 		{Name: "revert of a standby", MaxGap: failoverGap, causes: revertCauses, fault: revertOf(1).inject},
@@ -70,10 +74,7 @@ func revertScenarios() []Scenario {
 		revertScenario("revert of the primary and a standby", revertOf(0, 1).inject),
 		revertScenario("revert of the primary and a standby, while the other is off", lateWitness.inject),
 		revertScenario("revert of all hosts, behind the repository", all.inject),
-		{
-			Name: "revert: copies of all hosts in a test network", MaxGap: revertGap, causes: revertCauses,
-			spoils: true, heavy: true, fault: runTestCopies,
-		},
+		testCopies,
 	}
 }
 
