@@ -22,7 +22,7 @@ const (
 // revertCauses includes the steps of a start, like allLost.
 var revertCauses = slices.Concat(allLost, promise.RevertCodes, codes{
 	"failover-paused", "primary-unknown", "primary-unconfirmed", "restore-pending", "restore-stopping", "cluster-creating",
-	"cluster-opening", "comparison-running",
+	"cluster-opening", "comparison-running", "health-unknown",
 })
 
 // A seat names a host by the instance that it has at the snapshot: 0 is that of the primary, 1 and 2 of the standbys.
@@ -65,7 +65,6 @@ func revertScenarios() []Scenario {
 
 	testCopies := revertScenario("revert: copies of all hosts in a test network", runTestCopies)
 	testCopies.heavy = true
-	testCopies.settings = "{archive_timeout: 1h}" // copies that find later WAL in the repository would not open
 
 	return []Scenario{
 		{Name: "revert of the primary", MaxGap: failoverGap, causes: revertCauses, fault: revertOf(0).inject},
@@ -281,6 +280,12 @@ func (r *revertRound) startHosts(ctx context.Context) error {
 		}
 	}
 
+	if r.plan.paused && !slices.Contains(early, 0) && r.plan.late { // a pause rightly waits for an absent primary
+		if err := r.resume(ctx); err != nil {
+			return err
+		}
+	}
+
 	command, err := r.restoreService(ctx)
 	if err != nil {
 		return fmt.Errorf("T3: %w", err)
@@ -313,15 +318,18 @@ func (r *revertRound) start(ctx context.Context, m member) error {
 
 // tidyUp does what the status asks of an operator after a revert, until the cluster is healthy.
 func (r *revertRound) tidyUp(ctx context.Context) error {
-	if err := r.poll(ctx, "failover to resume", func(ctx context.Context) error {
-		_, err := r.pgctl(ctx, "cluster", "resume", r.cluster)
-		return err
-	}); err != nil {
+	if err := r.resume(ctx); err != nil {
 		return err
 	}
-
 	if err := r.settle(ctx); err != nil || r.backup == "" {
 		return err
 	}
 	return r.checkBackupIsKept(ctx, r.backup)
+}
+
+func (r *run) resume(ctx context.Context) error {
+	return r.poll(ctx, "failover to resume", func(ctx context.Context) error {
+		_, err := r.pgctl(ctx, "cluster", "resume", r.cluster)
+		return err
+	})
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/crc32"
 
+	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/lab/hosts"
 	"github.com/pgctl/pgctl/model"
 )
@@ -13,6 +14,15 @@ import (
 // runTestCopies boots copies of all hosts in a network of their own, where they write to production's repository.
 // Production must name that, avoid their timeline, and have working backups again after one command.
 func runTestCopies(ctx context.Context, r *run) error {
+	// Production rests meanwhile, because copies that find later WAL in the repository do not open.
+	r.paused.Store(true)
+	if err := harness.Sleep(ctx, patience); err != nil { // lets writes in flight finish
+		return err
+	}
+	if err := r.archiveWAL(ctx); err != nil {
+		return err
+	}
+
 	if err := r.Lab.Snapshot(ctx, snapshotName, r.Lab.Hosts()...); err != nil {
 		return err
 	}
@@ -22,6 +32,7 @@ func runTestCopies(ctx context.Context, r *run) error {
 		return fmt.Errorf("in the test network: %w", err)
 	}
 
+	r.paused.Store(false)
 	if err := r.waitForRedundancy(ctx); err != nil {
 		return err
 	}
