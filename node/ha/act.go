@@ -24,6 +24,8 @@ func Act(v InstanceView) []Step {
 	case v.Self.Desired == model.DesiredStopped,
 		v.Self.Desired == model.DesiredRemoved && !referenced(l, v.Self.Incarnation):
 		return stopIfRunning(v, PlannedStopTimeout, "instance is marked as stopped or removed")
+	case v.Local.Overtaken:
+		return stopIfRunning(v, FailoverStopTimeout, "a standby is ahead of the primary")
 	case s.DirectoryError != "":
 		return nil
 	case s.Directory == NoDirectory:

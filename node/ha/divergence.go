@@ -107,6 +107,7 @@ func (l *Local) ApplyCorrection(own Local) {
 	l.PendingEpoch = own.PendingEpoch
 	l.RewindEpoch = own.RewindEpoch
 	l.Rewound = own.Rewound
+	l.Overtaken = own.Overtaken
 }
 
 // CorrectedLocal returns v.Local, adjusted so that it does not accept a timeline that the instance reached
@@ -120,6 +121,7 @@ func (l *Local) ApplyCorrection(own Local) {
 // A running primary has reached consistency, so its rewind state is cleared too.
 func (v InstanceView) CorrectedLocal() Local {
 	own := v.Local
+	own.Overtaken = own.Overtaken || v.Postgres.Overtaken
 	if own.Rewound && v.Postgres.State == Running && v.Postgres.Primary {
 		own.RewindEpoch, own.Rewound = 0, false
 	}

@@ -63,6 +63,8 @@ type Local struct {
 	// Acknowledged is a recent record boundary up to which the instance, as the primary, had all acknowledgements that
 	// its commits need. Later WAL may have had them too.
 	Acknowledged model.Position `json:"acknowledged,omitzero"`
+	// Overtaken is set for good once PostgresStatus.Overtaken was seen.
+	Overtaken bool `json:"overtaken,omitempty"`
 	// Restarted is the last model.Instance.Restart that was carried out.
 	Restarted uint64 `json:"restarted,omitempty"`
 	// FailsafePrimary is the primary that has announced that its failsafe checks include this incarnation.
@@ -166,6 +168,9 @@ type PostgresStatus struct {
 	UpstreamAddress string `json:"upstreamAddress,omitempty"`
 	// Delayed is true if the spec sets a replay delay.
 	Delayed bool `json:"delayed,omitempty"`
+	// Overtaken is true if a standby has confirmed WAL that this primary has not written. Its host has then gone back in
+	// time with PostgreSQL running, as to a snapshot with memory, and the standby's confirmations are false (P1).
+	Overtaken bool `json:"overtaken,omitempty"`
 	// StartedExternally is true if pgctl did not start this postmaster, so its configuration is not trusted.
 	StartedExternally bool `json:"startedExternally,omitempty"`
 	// CommitWait is the age of the oldest commit that is waiting for synchronous standbys.

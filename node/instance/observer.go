@@ -96,6 +96,7 @@ func (o *observer) observe(ctx context.Context, allowed reuse) node.Observation 
 	obs.Reused = reused
 
 	o.senders.terminateImpostors(ctx, seen.Senders)
+	obs.Overtaken = o.senders.overtaken(ctx, &seen, obs.Local.Rule)
 	obs.Guard = o.guard.observe(seen, reused)
 	o.state.locked(func(st *protocolState) { o.describe(ctx, &obs, seen, st) })
 	if o.hooks.Archived != nil {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/postgres/control"
 )
 
@@ -20,6 +21,27 @@ type senderMonitor struct {
 	env
 	count    atomic.Int64                   // WAL senders at the last observation
 	impostor atomic.Pointer[control.Sender] // last impostor terminated and not yet reported
+}
+
+// overtaken returns ha.PostgresStatus.Overtaken. rule is the last one that the instance has written, or nil.
+func (m *senderMonitor) overtaken(ctx context.Context, seen *control.Observation, rule *ha.RuleVersion) bool {
+	if rule == nil || seen.InRecovery {
+		return false
+	}
+
+	var confirmed model.LSN
+	for _, s := range memberSenders(*seen) {
+		if s.Epoch == rule.Epoch { // others may have diverged
+			confirmed = max(confirmed, s.Flushed)
+		}
+	}
+	if confirmed <= seen.End.LSN {
+		return false
+	}
+
+	// The observation has read the primary's position first. On error the next one tries again.
+	_, flushed, err := m.pg.WALPositions(ctx)
+	return err == nil && confirmed > flushed
 }
 
 // terminateImpostors terminates WAL senders that use a member's application_name with another role or without its

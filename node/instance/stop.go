@@ -24,7 +24,10 @@ type stopSteps struct {
 // start admits no clients.
 func (s *stopSteps) stop(ctx context.Context, task node.Task) error {
 	observed := &task.View.Postgres
-	if observed.StartedExternally && !s.pg.OnOtherPort() {
+	if observed.Overtaken {
+		s.eventf(model.SeverityError, model.EventRevertInstance,
+			"%s has gone back in time while it was running: a standby has later WAL; stopping it", s.self.Name)
+	} else if observed.StartedExternally && !s.pg.OnOtherPort() {
 		s.eventf(model.SeverityWarning, model.EventInstanceStray,
 			"PostgreSQL of %s was started outside pgctl; restarting it under pgctl's control", s.self.Name)
 	}
