@@ -81,6 +81,9 @@ type Clone struct {
 	// Salvage leaves the pages empty whose blocks are lost, if no intact backup reaches the target.
 	Salvage bool `json:"salvage,omitempty"`
 
+	// Instance names a running instance of Cluster. The clone gets all WAL that it has, and nothing from elsewhere.
+	Instance string `json:"instance,omitempty"`
+
 	Thin    bool          `json:"thin,omitempty"`    // share the blocks of a running instance, by reflink
 	Expires time.Duration `json:"expires,omitempty"` // the copy is deleted this long after its creation; 0: never
 	Mask    string        `json:"mask,omitempty"`    // a psql script that runs in the copy before it opens
@@ -98,6 +101,8 @@ type Origin struct {
 	Live       bool       `json:"live,omitempty"` // the running source is copied instead
 
 	Host string `json:"host,omitempty"` // on which a thin clone is made
+
+	Incarnation Incarnation `json:"incarnation,omitempty"` // that of Clone.Instance when the clone was requested
 
 	// Fallback is the other repository of the source, which is tried if Repository fails or lacks WAL.
 	Fallback Repository `json:"fallback,omitzero"`
@@ -240,6 +245,12 @@ type BackupState struct {
 	Unused   []UnusedPeriod `json:"unused,omitempty"`  // oldest first
 	Archived RecoveryPoint  `json:"archived,omitzero"` // how far the archive is known to reach
 	Files    FileChecks     `json:"files,omitzero"`    // the verdicts on packs and other files
+
+	// Foreign is what a second writer has left in the series. No backup is taken or deleted until that is set aside.
+	Foreign  *ForeignWAL      `json:"foreign,omitempty"`
+	SetAside *SetAsideRequest `json:"setAside,omitempty"`
+	// Rediscovered is where the WAL ended when the lists were last read anew, because the hosts had gone back in time.
+	Rediscovered Position `json:"rediscovered,omitzero"`
 
 	Last     map[OperationKind]BackupOutcome `json:"last,omitempty"`     // of each kind of operation on backups
 	Verified *BackupOutcome                  `json:"verified,omitempty"` // the last drill that passed

@@ -356,6 +356,8 @@ var (
 		"WAL archiving works again.")
 	EventArchiveRepaired = declareEvent("archive.repaired",
 		"The newest backup can be recovered up to the present again.")
+	EventArchiveSetAside = declareEvent("archive.set_aside",
+		"WAL and backups that are not in the primary's history were moved into a series of their own.")
 	EventBackupCreated = declareEvent("backup.created",
 		"A base backup or dump was taken.")
 	EventBackupDamaged = declareEvent("backup.damaged",
@@ -388,6 +390,8 @@ var (
 		"A clone will soon expire.")
 	EventRepositoryAccepted = declareEvent("repository.accepted",
 		"An operator has accepted what a host finds at the location of a repository.")
+	EventRevertRepository = declareEvent("revert.repository",
+		"A repository has WAL that the primary lacks: from a copy of the cluster, or from before a revert of its hosts.")
 	EventRestoreCanceled = declareEvent("restore.canceled",
 		"A restore in place was canceled.")
 	EventRestoreReplaced = declareEvent("restore.replaced",
@@ -472,10 +476,16 @@ var (
 		"A gossip message was refused.")
 	EventHostDrained = declareEvent("host.drained",
 		"A host is being drained of its instances.")
+	EventHostDuplicated = declareEvent("host.duplicated",
+		"Two machines report as one host.")
 	EventHostOvercommitted = declareEvent("host.overcommitted",
 		"A host takes an instance that it has no room for, to replace a lost one.")
+	EventHostRenumbered = declareEvent("host.renumbered",
+		"A host has a new address.")
 	EventHostUndrained = declareEvent("host.undrained",
 		"A host accepts instances again.")
+	EventHostUnique = declareEvent("host.unique",
+		"Only one machine reports as a host again.")
 	EventKeyRotated = declareEvent("key.rotated",
 		"A key or the intermediate CA of the installation is replaced.")
 	EventServerJoinFailed = declareEvent("server.join_failed",

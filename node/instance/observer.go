@@ -98,6 +98,9 @@ func (o *observer) observe(ctx context.Context, allowed reuse) node.Observation 
 	o.senders.terminateImpostors(ctx, seen.Senders)
 	obs.Guard = o.guard.observe(seen, reused)
 	o.state.locked(func(st *protocolState) { o.describe(ctx, &obs, seen, st) })
+	if o.hooks.Archived != nil {
+		obs.Archive = o.hooks.Archived(o.self, obs.Local.Cold)
+	}
 	o.space.describe(&obs)
 	o.admission.observe(ctx, &obs, seen)
 	o.headroom.observe(ctx, &obs, &seen, o.state.snapshot().runtime.Open)
@@ -171,6 +174,7 @@ func (o *observer) describe(ctx context.Context, obs *node.Observation, seen con
 		o.formerEnd = seen.End.LSN
 		o.describePrimary(ctx, obs, seen, st)
 	}
+	obs.Acknowledged = o.acknowledged
 	if up := st.runtime.Upstream; up != nil && up.Outside != nil {
 		o.source.observe(obs, &seen)
 	}
@@ -324,7 +328,6 @@ func (o *observer) describePrimary(
 	if acked := obs.AcknowledgedWAL(seen.SyncNames == ""); acked.Known() && acked.LSN%wal.PageSize != 0 {
 		o.acknowledged = acked
 	}
-	obs.Acknowledged = o.acknowledged
 	obs.UpSincePromotion = st.proof.promotedPID == seen.PID && !st.runtime.SyncUnverified && !st.proof.inDoubt()
 }
 

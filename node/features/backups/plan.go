@@ -100,6 +100,9 @@ func Prepare(state *raftstore.State, caller model.Caller, current, wanted *model
 	if err := checkSecond(spec.Backup); err != nil {
 		return "", err
 	}
+	if err := checkCloneInstance(spec); current == nil && err != nil {
+		return "", err
+	}
 
 	wanted.Status.Data.Origin = nil
 	switch {
@@ -188,6 +191,7 @@ func targetOf(cluster string, t api.RecoveryTarget) (target model.Clone, err err
 		target, err = model.ParseChangeID(t.Before)
 	}
 	target.Cluster = cluster
+	target.UID = t.Series
 	target.Backup = t.Backup
 	target.Salvage = t.Salvage
 	return target, err

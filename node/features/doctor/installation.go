@@ -12,6 +12,7 @@ import (
 	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/model/voters"
 	"github.com/pgctl/pgctl/node/features/kits"
+	"github.com/pgctl/pgctl/node/health"
 )
 
 // view is the input of the checks, which do no I/O.
@@ -132,10 +133,16 @@ func (v *view) checkServers() api.Check {
 func (v *view) checkHosts() api.Check {
 	for _, h := range v.hosts {
 		switch {
+		case h.Duplicate != "":
+			p := health.DuplicateProblem(&h)
+			return fail(p.Message, p.Hint+"; see "+p.Runbook)
 		case len(v.diskFaults[h.Name]) > 0:
 			return failDisk(h.Name, v.diskFaults[h.Name][0])
 		case !v.responsive[h.Name]:
 			return fail("host "+h.Name+" does not respond", "start its daemon, or run pgctl host remove "+h.Name)
+		case h.Unguarded:
+			return fail("the guard is not running on host "+h.Name+", so nothing stops a primary there if the daemon hangs",
+				"run pgctl up, or on that host: systemctl enable --now pgctl-guard")
 		case len(h.ClosedPAM) > 0:
 			return fail("PostgreSQL cannot read the PAM module on host "+h.Name+", so logins with a token fail there",
 				"run pgctl up, or on that host: chmod go+rX "+strings.Join(h.ClosedPAM, " "))

@@ -98,7 +98,7 @@ func (w *World) revertHosts(hosts []int) bool {
 			x.raftLog = raftLog{reverted: true, end: x.applied}
 			w.exitPostgres(h, false, true)
 			w.tracef(h, "goes back to %s", x.pg.wal.position(x.pg.wal.end()))
-			w.reverts.hosts[h] = true
+			w.reverts.hosts[h], w.reverts.unexamined[h] = true, true
 		}
 	}
 	w.reverts.happened = true
@@ -141,6 +141,7 @@ func (w *World) revertStore(s int) {
 	w.count("store reverted")
 	w.raft.commit(w.raft.versions[log.end])
 	w.reverts.storeReverted, w.reverts.lastLost = true, last
+	w.reverts.midElection = w.raft.latest().leadership.Phase != model.Steady
 	w.oracle.ackerByEpoch = nil
 }
 
@@ -211,7 +212,11 @@ const operatorPatience = 15 * time.Second
 // best copy, or to discard an instance that has returned with missing commits. A restore is not modeled.
 func (w *World) runRevertOperator() {
 	now, s := w.raft.latest(), w.raft.leader
-	if w.Faults != nil || s < 0 || !w.hosts[s].leads || w.hosts[s].controller.request != nil {
+	if !w.reverts.happened || w.Faults != nil || s < 0 || !w.hosts[s].leads || w.hosts[s].controller.request != nil {
+		return
+	}
+	if now.leadership.Paused { // the store went back to a pause
+		w.setPaused(false)
 		return
 	}
 	if now.leadership.Phase == model.Steady {
