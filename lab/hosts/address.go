@@ -50,8 +50,8 @@ func (l *Lab) SetAddress(h Host, address netip.Addr) (Host, error) {
 	return h, h.saveAddress()
 }
 
-// ShareAddress gives a duplicate the address of h from its next Start, although h may be running. Both then have one MAC
-// address too, and packets go to the one that has sent last.
+// ShareAddress gives a duplicate the address of h from its next Start, although h may be running. Both then have one
+// MAC address too, and packets go to the one that has sent last.
 func (l *Lab) ShareAddress(duplicate, h Host) error {
 	duplicate.Address = h.Address
 	return duplicate.saveAddress()

@@ -74,6 +74,9 @@ func (h *handlers) serviceAddresses(
 		slices.ContainsFunc(h.Live.Instances(c.Name), api.LiveStatus.AwaitsVirtualIPs) {
 		vips = nil
 	}
+	if request.Via != api.ViaVIP && isStranded(state, c, vips) {
+		vips = nil
+	}
 	out.Name = name
 	for _, v := range vips {
 		if canBeHeld(state, c, v.Address) {
@@ -81,6 +84,15 @@ func (h *handlers) serviceAddresses(
 		}
 	}
 	return out, nil
+}
+
+// isStranded reports whether no host holds a virtual IP of a service, and the primary's host could hold none.
+func isStranded(state *raftstore.State, c *model.Cluster, vips []api.VIPEndpoint) bool {
+	primary, _ := state.Primary(c.Name)
+	host, _ := state.Host(primary.Host)
+	return !slices.ContainsFunc(vips, func(v api.VIPEndpoint) bool {
+		return v.Host != "" || fitsSubnets(c, v.Address, host.Subnets)
+	})
 }
 
 // canBeHeld reports whether a host of the cluster may be in the subnet of one of its virtual IPs. A cluster keeps the
@@ -91,7 +103,11 @@ func canBeHeld(state *raftstore.State, c *model.Cluster, address string) bool {
 		host, _ := state.Host(i.Host)
 		subnets = append(subnets, host.Subnets...)
 	}
+	return fitsSubnets(c, address, subnets)
+}
 
+// fitsSubnets reports whether a virtual IP of c belongs to one of subnets, or those are unknown.
+func fitsSubnets(c *model.Cluster, address string, subnets []string) bool {
 	return len(subnets) == 0 || slices.ContainsFunc(c.Status.VirtualIPs, func(v model.VirtualIP) bool {
 		return v.Address == address && slices.Contains(subnets, v.Subnet)
 	})

@@ -400,8 +400,8 @@ func (in *installer) hasZone(ctx context.Context, zone string) bool {
 	return err == nil && string(current.Value) == strconv.Quote(zone)
 }
 
-// applyAllSteps changes new and renumbered hosts concurrently, and hosts with a running daemon one at a time to preserve
-// the Raft quorum.
+// applyAllSteps changes new and renumbered hosts concurrently, and hosts with a running daemon one at a time to
+// preserve the Raft quorum.
 func (in *installer) applyAllSteps(ctx context.Context) error {
 	if err := in.forEach(ctx, in.targets, func(t *target) error { return t.removePreviousBinary(ctx) }); err != nil {
 		return err

@@ -173,8 +173,8 @@ func (a *CA) HasIssued(certificate []byte, r Request, at time.Time) bool {
 	return role == r.Role && name == r.Name && err == nil
 }
 
-// HostIn returns the host whose certificate begins chain, whatever its addresses and dates. It returns "" unless that is
-// a host certificate that leads to this CA.
+// HostIn returns the host whose certificate begins chain, whatever its addresses and dates. It returns "" unless that
+// is a host certificate that leads to this CA.
 func (a *CA) HostIn(chain []*x509.Certificate) string {
 	id := &Identity{caCerts: []*x509.Certificate{a.Certificate}, roots: x509.NewCertPool()}
 	id.roots.AddCert(a.Certificate)
