@@ -45,8 +45,8 @@ func (l *Lab) makeDisk(ctx context.Context, h Host) error {
 	return l.dataImage(h).format(ctx, diskSize, "-i", "maxpct=1,size=2048")
 }
 
-// Sync makes durable what has been written to the disks of h. A test calls it after preparing a host whose power it will
-// cut. It fails if a disk is dead or not mounted.
+// Sync makes durable what has been written to the disks of h. A test calls it after preparing a host whose power it
+// will cut. It fails if a disk is dead or not mounted.
 func (l *Lab) Sync(h Host) error { return errors.Join(h.rootImage().sync(), l.dataImage(h).sync()) }
 
 // FillDisk allocates the free space of the host's data disk except for left bytes. A further call can take more. If an

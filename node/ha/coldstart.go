@@ -58,7 +58,8 @@ func decideComparison(v View, old *Member) Decision {
 	d.Next.ChosenAt = old.Report.Stored
 	e := &d.Events[0]
 	e.Severity = model.SeverityInfo
-	e.Message = fmt.Sprintf("%s remains the primary: no copy that answered has WAL beyond %s", old.Instance, d.Next.ChosenAt)
+	e.Message = fmt.Sprintf("%s remains the primary: no copy that answered has WAL beyond %s",
+		old.Instance, d.Next.ChosenAt)
 	e.Details.Comparison = &model.Comparison{FormerEnd: old.Report.Stored.LSN, Archive: askedArchive(&v).Answer}
 	return d
 }
@@ -309,9 +310,13 @@ func outranksCandidate(v *InstanceView) bool {
 		return false
 	}
 	c := l.History[len(l.History)-1].Comparison
-	_, known := l.Record(v.Postgres.Timeline)
-	return c != nil && slices.Contains(c.Absent, v.Self.Name) && known && v.Local.AcceptsTimeline(l, v.Postgres.Timeline) &&
-		Rank(l, storedEnd(&v.Postgres), v.Postgres.History.Parent()).Compare(chosenRank(l)) > 0
+	if c == nil || !slices.Contains(c.Absent, v.Self.Name) {
+		return false
+	}
+	if _, known := l.Record(v.Postgres.Timeline); !known || !v.Local.AcceptsTimeline(l, v.Postgres.Timeline) {
+		return false
+	}
+	return Rank(l, storedEnd(&v.Postgres), v.Postgres.History.Parent()).Compare(chosenRank(l)) > 0
 }
 
 // hasCaughtUp reports whether a cold standby again has all that it may have acknowledged before its host restarted.

@@ -148,7 +148,8 @@ func recordMissing(v View) (d Decision, due bool) {
 	return d, false
 }
 
-// missedBy returns the index in l.History of the timeline whose comparison would have found the missing WAL of m, or -1.
+// missedBy returns the index in l.History of the timeline whose comparison would have found the missing WAL of m,
+// or -1.
 func missedBy(l *model.Leadership, m *Member) int {
 	missed := -1
 	for i, r := range l.History {

@@ -55,12 +55,13 @@ func (r *positionRecorder) Reconcile(ctx context.Context, task node.Task) error 
 	return nil
 }
 
-// recordAcknowledged maintains ha.Local.Acknowledged on a primary. Should its standbys be reverted to snapshots while it
-// is down, only that tells its last WAL from WAL that no client was told of.
+// recordAcknowledged maintains ha.Local.Acknowledged on a primary. Should its standbys be reverted to snapshots while
+// it is down, only that tells its last WAL from WAL that no client was told of.
 func recordAcknowledged(state *stateStore) ReconcilerFunc {
 	return func(_ context.Context, task node.Task) error {
 		v := &task.View
-		if !v.Postgres.Primary || !v.Postgres.Acknowledged.Known() || v.Leadership.Mode != model.Quorum || len(v.Members) < 2 {
+		waitsForStandbys := v.Leadership.Mode == model.Quorum && len(v.Members) > 1
+		if !v.Postgres.Primary || !v.Postgres.Acknowledged.Known() || !waitsForStandbys {
 			return nil
 		}
 		return state.updateLocal(func(l *ha.Local) { l.Acknowledged = v.Postgres.Acknowledged })

@@ -86,8 +86,8 @@ func isDiscarded(state *raftstore.State, dir string, local ha.Local) bool {
 // logDir is the subdirectory of an incarnation with the logs of PostgreSQL.
 const logDir = "log"
 
-// explainsFailedUpgrade reports whether the discarded incarnation in dir has logs that may tell why the upgrade of c was
-// rolled back. They are wanted until it is retried or withdrawn.
+// explainsFailedUpgrade reports whether the discarded incarnation in dir has logs that may tell why the upgrade of c
+// was rolled back. They are wanted until it is retried or withdrawn.
 func explainsFailedUpgrade(c *model.Cluster, dir string) bool {
 	if !c.Status.Upgrade.In(model.UpgradeFailed) || !strings.HasSuffix(dir, model.ReplacedSuffix) {
 		return false

@@ -979,6 +979,29 @@ paths:
         "429": {$ref: '#/components/responses/TooMany'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Error'}
+  /clusters/{name}/set-aside:
+    post:
+      operationId: setAsideBackups
+      summary: Start setting aside what a second writer has left in the repositories
+      security: [{certificate: [operator]}, {token: [operator]}]
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
+        "400": {$ref: '#/components/responses/Invalid'}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "422": {$ref: '#/components/responses/Refused'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
   /clusters/{name}/slots/{slot}/forget:
     post:
       operationId: forgetSlot
@@ -2638,6 +2661,42 @@ paths:
         "429": {$ref: '#/components/responses/TooMany'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Error'}
+  /store-reverts:
+    get:
+      operationId: listStoreReverts
+      summary: List the changes that a reverted store has lost
+      security: [{certificate: [admin]}, {token: [admin]}]
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/StoreReverts'}}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
+    delete:
+      operationId: dismissStoreReverts
+      summary: Give up the changes that a reverted store has lost
+      security: [{certificate: [admin]}, {token: [admin]}]
+      parameters:
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
+        "400": {$ref: '#/components/responses/Invalid'}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "422": {$ref: '#/components/responses/Refused'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
   /teams:
     get:
       operationId: listTeams
@@ -3071,7 +3130,7 @@ components:
         overdue: {type: boolean, description: commits older than Backup.MaxDataLoss are not known to be in it}
         archived: {$ref: '#/components/schemas/RecoveryPoint', description: like BackupState.Archived}
         written: {$ref: '#/components/schemas/WALTally', description: since the start of the newest backup}
-        reasons: {type: array, items: {type: string, enum: [permanent, no_space, filled_disk, damaged, amcheck, no_quorum, pending, wrong_repository, encryption_key, no_secrets, access_denied, postgres]}, description: '`reasons` are those of the error.'}
+        reasons: {type: array, items: {type: string, enum: [permanent, no_space, filled_disk, damaged, amcheck, no_quorum, pending, wrong_repository, second_writer, encryption_key, no_secrets, access_denied, postgres]}, description: '`reasons` are those of the error.'}
     AuditEntry:
       type: object
       description: AuditEntry records one REST API request and its outcome. It never contains secrets.
@@ -3144,7 +3203,7 @@ components:
         failures: {type: integer, description: in a row}
         retry: {type: string, format: date-time, description: 'when a backup or dump is due again, whatever its schedule says'}
         regular: {type: string, format: date-time, description: '`regular` is set for an extra backup, to `finished` of the last other one. The schedule then counts from there.'}
-        reasons: {type: array, items: {type: string, enum: [permanent, no_space, filled_disk, damaged, amcheck, no_quorum, pending, wrong_repository, encryption_key, no_secrets, access_denied, postgres]}, description: '`reasons` are those of the error.'}
+        reasons: {type: array, items: {type: string, enum: [permanent, no_space, filled_disk, damaged, amcheck, no_quorum, pending, wrong_repository, second_writer, encryption_key, no_secrets, access_denied, postgres]}, description: '`reasons` are those of the error.'}
         findings: {$ref: '#/components/schemas/RestoreFindings', description: '`findings` is what a drill that has failed has found wrong in the repository.'}
     BackupSeries:
       type: object
@@ -3160,13 +3219,15 @@ components:
         unused: {type: array, items: {$ref: '#/components/schemas/UnusedPeriod'}, description: oldest first}
         archived: {$ref: '#/components/schemas/RecoveryPoint', description: how far the archive is known to reach}
         files: {$ref: '#/components/schemas/FileChecks', description: the verdicts on packs and other files}
+        foreign: {$ref: '#/components/schemas/ForeignWAL', description: what a second writer has left in it}
+        branch: {$ref: '#/components/schemas/Branch', description: present if it was set aside from another series}
         cluster: {type: string}
         team: {type: string}
         purged: {type: boolean, description: the team has no cluster of this name}
         windows: {type: array, items: {$ref: '#/components/schemas/RecoveryWindow'}, description: 'the periods that can be restored, oldest first'}
         dumps: {type: array, items: {$ref: '#/components/schemas/Dump'}, description: 'logical backups, oldest first'}
         ended: {type: string, format: date-time}
-        endedBy: {type: string, enum: [restore, undo, upgrade, rollback, cutover, repository, purge, release, loss]}
+        endedBy: {type: string, enum: [restore, undo, upgrade, rollback, cutover, repository, purge, release, loss, set-aside]}
         keptUntil: {type: string, format: date-time, description: '`keptUntil` is when the last base backup expires, if the cluster is purged or has no repository.'}
         expiry: {$ref: '#/components/schemas/Expiry', description: present while expired files remain to be deleted}
         holds: {type: array, items: {$ref: '#/components/schemas/Hold'}, description: the backups that stay beyond the retention}
@@ -3191,6 +3252,9 @@ components:
         unused: {type: array, items: {$ref: '#/components/schemas/UnusedPeriod'}, description: oldest first}
         archived: {$ref: '#/components/schemas/RecoveryPoint', description: how far the archive is known to reach}
         files: {$ref: '#/components/schemas/FileChecks', description: the verdicts on packs and other files}
+        foreign: {$ref: '#/components/schemas/ForeignWAL', description: '`foreign` is what a second writer has left in the series. No backup is taken or deleted until that is set aside.'}
+        setAside: {$ref: '#/components/schemas/SetAsideRequest'}
+        rediscovered: {$ref: '#/components/schemas/Position', description: '`rediscovered` is where the WAL ended when the lists were last read anew, because the hosts had gone back in time.'}
         last: {type: object, additionalProperties: {$ref: '#/components/schemas/BackupOutcome'}, description: of each kind of operation on backups}
         verified: {$ref: '#/components/schemas/BackupOutcome', description: the last drill that passed}
         relisted: {type: integer, description: the canceled one that the lists reflect}
@@ -3214,6 +3278,9 @@ components:
         unused: {type: array, items: {$ref: '#/components/schemas/UnusedPeriod'}, description: oldest first}
         archived: {$ref: '#/components/schemas/RecoveryPoint', description: how far the archive is known to reach}
         files: {$ref: '#/components/schemas/FileChecks', description: the verdicts on packs and other files}
+        foreign: {$ref: '#/components/schemas/ForeignWAL', description: '`foreign` is what a second writer has left in the series. No backup is taken or deleted until that is set aside.'}
+        setAside: {$ref: '#/components/schemas/SetAsideRequest'}
+        rediscovered: {$ref: '#/components/schemas/Position', description: '`rediscovered` is where the WAL ended when the lists were last read anew, because the hosts had gone back in time.'}
         last: {type: object, additionalProperties: {$ref: '#/components/schemas/BackupOutcome'}, description: of each kind of operation on backups}
         verified: {$ref: '#/components/schemas/BackupOutcome', description: the last drill that passed}
         relisted: {type: integer, description: the canceled one that the lists reflect}
@@ -3257,6 +3324,16 @@ components:
         restoreFailed: {type: string, format: date-time, description: '`restoreFailed` is when a restore or drill last found a file of the backup missing or damaged.'}
         checked: {$ref: '#/components/schemas/Verdict', description: '`checked` is what the last drill or failed restore found in the restored data. `unusable` takes precedence.'}
         key: {type: string, description: '`key` is the public age key that was found to suffice for the backup, its first WAL and its timeline''s history.'}
+    Branch:
+      type: object
+      description: Branch describes archived WAL that leaves the history of a cluster's primary. A copy of the cluster has written it, or the cluster itself before its hosts were reverted to snapshots. The files do not tell which.
+      required: [fork, end, commits]
+      properties:
+        fork: {$ref: '#/components/schemas/Position', description: the last position that both histories are known to share}
+        end: {$ref: '#/components/schemas/Position', description: '`end` is the end of its last record. It is `fork` if it has no readable one, but on the branch''s timeline.'}
+        commits: {type: integer, description: '`commits` counts the commit records after `fork`. Of a long branch, only the beginning is counted.'}
+        lastCommit: {type: string, format: date-time}
+        backups: {type: array, items: {type: string}, description: IDs of the base backups that were taken on it}
     Build:
       type: object
       description: Build is the next incarnation of an instance, which a restore in place prepares beside the current one.
@@ -3420,6 +3497,7 @@ components:
         timeline: {type: integer, description: '`timeline`, if set, requires that a commit record begins at LSN on it. Together they are the ID of a change.'}
         backup: {type: string, description: 'ID of the base backup to begin with; by default, pgctl chooses'}
         salvage: {type: boolean, description: '`salvage` leaves the pages empty whose blocks are lost, if no intact backup reaches the target.'}
+        instance: {type: string, description: '`instance` names a running instance of `cluster`. The clone gets all WAL that it has, and nothing from elsewhere.'}
         thin: {type: boolean, description: 'share the blocks of a running instance, by reflink'}
         expires: {type: integer, description: 'in nanoseconds; the copy is deleted this long after its creation; 0: never'}
         mask: {type: string, description: a psql script that runs in the copy before it opens}
@@ -3442,9 +3520,11 @@ components:
         lsn: {type: string, examples: [16/B374D848]}
         before: {type: string, description: 'the ID of a change, whose transaction is the first to be left out'}
         backup: {type: string, description: 'ID of the base backup to begin with; by default, pgctl chooses'}
+        series: {type: string, description: 'UID of the series of backups, such as one that was set aside'}
         salvage: {type: boolean, description: '`salvage` leaves the pages empty whose blocks are lost, if no intact backup reaches the target.'}
         sameSpec: {type: boolean, description: '`sameSpec` gives the copy the instances, virtual IPs, poolers and backups of its source, instead of only one instance.'}
-        thin: {type: boolean, description: 'As in spec.clone:'}
+        instance: {type: string, description: 'As in spec.clone:'}
+        thin: {type: boolean}
         expires: {type: string}
         mask: {type: string}
     Cluster:
@@ -3647,6 +3727,13 @@ components:
         constraints: {type: integer, description: '`constraints` is how many of those enforce a unique or exclusion constraint.'}
         indexes: {type: string, description: '`indexes` names the first of those as DATABASE.SCHEMA.INDEX, beginning with the constraints.'}
         error: {type: string, description: '`error` is why the last check or rebuild failed.'}
+    Comparison:
+      type: object
+      description: Comparison says what a choice of primary rests on if no quorum of instances had kept running. Those that had not may have been reverted to snapshots, so only a comparison of all copies shows that nothing is lost. It is never modified.
+      properties:
+        absent: {type: array, items: {type: string}, description: '`absent` names the instances whose WAL could not be compared.'}
+        formerEnd: {type: string, examples: [16/B374D848], description: '`formerEnd` is where the WAL of the former primary ended, or 0 if that is unknown. No standby can have had more.'}
+        archive: {type: string, enum: [pending, answered, unavailable], description: '`archive` is the answer of the repositories. It is empty if there is none, or if an instance had kept running.'}
     ConnStrings:
       type: object
       description: ConnStrings are multi-host connection strings without a password. The driver selects the instance, so they remain valid after a failover.
@@ -3692,6 +3779,14 @@ components:
       properties:
         document: {description: a manifest}
         warnings: {type: array, items: {type: string}, description: about fields that were changed or left out}
+    Copy:
+      type: object
+      description: Copy is the WAL of one instance.
+      required: [incarnation, end]
+      properties:
+        incarnation: {type: string}
+        end: {$ref: '#/components/schemas/Position'}
+        had: {$ref: '#/components/schemas/Position', description: 'where it is known to have ended before, if that was later'}
     CurrentLoad:
       type: object
       description: CurrentLoad is the load of a primary in about the last minute.
@@ -3956,7 +4051,7 @@ components:
         message: {type: string}
         field: {type: string}
         hint: {type: string}
-        reasons: {type: array, items: {type: string, enum: [permanent, no_space, filled_disk, damaged, amcheck, no_quorum, pending, wrong_repository, encryption_key, no_secrets, access_denied, postgres]}, description: '`reasons` names the causes on which a program can act. Most errors have none.'}
+        reasons: {type: array, items: {type: string, enum: [permanent, no_space, filled_disk, damaged, amcheck, no_quorum, pending, wrong_repository, second_writer, encryption_key, no_secrets, access_denied, postgres]}, description: '`reasons` names the causes on which a program can act. Most errors have none.'}
         fromJob: {type: boolean, description: '`fromJob` is true if a job such as a backup has failed. `code` then says nothing about the request that started it.'}
         details: {type: array, items: {$ref: '#/components/schemas/Error'}, description: '`details` holds the problems that `message` lists, each with its own field.'}
         file: {type: string, description: '`file` is the name of the manifest file, if each line of `message` begins with it.'}
@@ -3986,10 +4081,11 @@ components:
       properties:
         cause: {type: string, description: '`cause` is the part of the message that describes the fault, without what follows from it. It is for display only. outage.began, primary.failed, primary.slow and primary.stopped have it.'}
         standbys: {type: array, items: {type: string}, description: '`standbys` names the instances that may acknowledge commits after rule.confirmed.'}
-        divergedWAL: {$ref: '#/components/schemas/DivergedWAL', description: '`divergedWAL` is what wal.diverged reports, unless that WAL could not be read.'}
+        divergedWAL: {$ref: '#/components/schemas/DivergedWAL', description: '`divergedWAL` is what wal.diverged reports, unless that WAL could not be read. In revert.repository, its From is the start of the segment with the fork.'}
         backupOf: {type: string, description: '`backupOf` names the cluster whose backup was used for backup.restored. It is empty for a live clone.'}
         reached: {type: string, description: '`reached` describes the point up to which backup.restored has replayed WAL. It is for display only.'}
         inheritedIn: {type: integer, description: '`inheritedIn` is set on commits.unprotected if the primary of that epoch has found the setting at its first look, and its predecessor had not reported it.'}
+        comparison: {$ref: '#/components/schemas/Comparison', description: '`comparison` is set on primary.resumed after a cold start.'}
     Events:
       type: object
       description: Events is the response to GET /v1/events. With ?follow=true the response is one Event per line instead.
@@ -4033,6 +4129,15 @@ components:
       required: [clusters]
       properties:
         clusters: {type: object, additionalProperties: {$ref: '#/components/schemas/CurrentLoad'}, description: one whose primary has no recent sample is absent}
+    ForeignWAL:
+      type: object
+      description: ForeignWAL is what a second writer has left in a series; see Branch.
+      required: [branches, trusted, digest]
+      properties:
+        branches: {type: array, items: {$ref: '#/components/schemas/Branch'}, description: the highest timeline first; not empty}
+        trusted: {$ref: '#/components/schemas/TrustedWAL'}
+        accepted: {type: boolean, description: '`accepted` is true if a failover with accepted data loss has abandoned all of it. It is then set aside unasked.'}
+        digest: {type: string, description: '`digest` changes with the names of the files and with the primary''s history.'}
     FormerOwner:
       type: object
       description: A FormerOwner is what ran a cluster before pgctl adopted it.
@@ -4229,9 +4334,11 @@ components:
         issuer: {type: string, description: identifies the CA that has signed its certificate}
         boot: {type: string, description: '`boot` is the kernel''s boot ID. `rebooting` is set for a planned reboot, and ends when `boot` changes.'}
         rebooting: {type: boolean}
+        duplicate: {type: string, description: '`duplicate` is the IP address of a second machine that reports as this host, such as a clone. It may equal `address`.'}
         enforcingPools: {type: array, items: {type: string}, description: those of `pools` that enforce the sizes of volumes}
         foreignPorts: {type: array, items: {type: integer}, description: '`foreignPorts` are the TCP ports on which other programs listen, sorted, without system and ephemeral ones.'}
         closedPam: {type: array, items: {type: string}, description: '`closedPam` lists the files and directories of the PAM module whose modes keep PostgreSQL out.'}
+        unguarded: {type: boolean, description: '`unguarded` is set while the host''s configuration wants a guard, but none is running.'}
         instances: {type: array, items: {type: string}, description: sorted}
         state: {type: string, enum: [up, busy, stopped, unknown, unreachable], description: absent if no heartbeat was received}
         heartbeatAgeMs: {type: integer, description: absent if no heartbeat was received}
@@ -4519,14 +4626,19 @@ components:
         history: {type: array, items: {$ref: '#/components/schemas/TimelineRecord'}, description: oldest first}
         systemID: {type: string}
         revision: {type: integer, description: store index of the last change}
-        reservedTimeline: {type: integer, description: '`reservedTimeline` is the highest timeline seen on an instance without having been allocated, or zero. Such IDs come from promotions outside pgctl and are never allocated.'}
+        reservedTimeline: {type: integer, description: '`reservedTimeline` is the highest timeline seen on an instance or in a repository without having been allocated, or zero. Such IDs come from promotions outside pgctl, or from another copy of the cluster, and are never allocated.'}
+        reservedEpoch: {type: integer, description: '`reservedEpoch` and `reservedRuleVersion` are the highest that changes have used which a reverted store has lost, or zero. Their timelines count towards `reservedTimeline`.'}
+        reservedRuleVersion: {type: integer}
+        coldStart: {type: string, enum: [comparing, electing], description: '`coldStart` is empty in the phases steady and unknown.'}
+        chosenAt: {$ref: '#/components/schemas/Position', description: '`chosenAt` is the end of the WAL that `primary` had when it was last elected, or resumed after a cold start.'}
+        revert: {$ref: '#/components/schemas/Revert', description: '`revert` is absent unless copies are known to have gone back in time.'}
     Leftover:
       type: object
       description: Leftover is something that pgctl has set aside instead of deleting it. It is also the plan for dismissing it.
       required: [id, kind, description, directories, effect]
       properties:
         id: {type: string}
-        kind: {type: string, enum: [diverged-wal, orphaned-wal, reinitialized, removed, replaced, released, raft]}
+        kind: {type: string, enum: [diverged-wal, orphaned-wal, reinitialized, removed, replaced, released, unknown, raft]}
         description: {type: string}
         directories: {type: array, items: {$ref: '#/components/schemas/LeftoverDir'}, description: what a dismissal deletes}
         effect: {type: string, description: what is given up with them}
@@ -4576,6 +4688,7 @@ components:
         commitWaitMs: {type: integer, description: '`commitWaitMs` is the age of the oldest commit that waits for synchronous standbys.'}
         stalledMs: {type: integer, description: '`stalledMs` is the longest time for which a commit, a login or a health check has been waiting for a primary.'}
         replayPaused: {type: boolean, description: '`replayPaused` is true after pg_wal_replay_pause.'}
+        missing: {$ref: '#/components/schemas/MissingWAL', description: '`missing` is set while the instance is kept as it is, because it has commits that the primary lacks.'}
         lagging: {type: boolean, description: '`lagging` is true if replay is paused or exceeds max_replica_lag. The replica endpoints omit such a standby.'}
         restartHeld: {type: boolean, description: '`restartHeld` is true if no change of the spec has caused `pendingRestart`, so that it waits for an operator.'}
         limitsRaised: {type: boolean, description: '`limitsRaised` is true while a standby keeps limits such as max_connections at its primary''s higher values.'}
@@ -4606,7 +4719,7 @@ components:
         replicaPoolerConnections: {$ref: '#/components/schemas/ConnectionUse', description: '`replicaPoolerConnections` is the same for the replica pooler.'}
         formerLSN: {type: string, examples: [16/B374D848], description: '`formerLSN` is where a primary''s WAL was last seen to end, from when it stops until its position is known again.'}
         divergedWAL: {$ref: '#/components/schemas/DivergedWAL', description: '`divergedWAL` is the latest WAL with commits that the instance gave up and that is still on its host, or absent.'}
-        lastErrorReasons: {type: array, items: {type: string, enum: [permanent, no_space, filled_disk, damaged, amcheck, no_quorum, pending, wrong_repository, encryption_key, no_secrets, access_denied, postgres]}, description: '`lastErrorReasons` are the reasons of the error with which the last attempt to create or start PostgreSQL failed.'}
+        lastErrorReasons: {type: array, items: {type: string, enum: [permanent, no_space, filled_disk, damaged, amcheck, no_quorum, pending, wrong_repository, second_writer, encryption_key, no_secrets, access_denied, postgres]}, description: '`lastErrorReasons` are the reasons of the error with which the last attempt to create or start PostgreSQL failed.'}
         restoreFindings: {$ref: '#/components/schemas/RestoreFindings', description: '`restoreFindings` is what the restore of the instance has found wrong in a repository, until the daemon restarts.'}
         copied: {type: integer, description: '`copied` and `toCopy` are the bytes of a running base backup or restore. `toCopy` is an estimate.'}
         toCopy: {type: integer}
@@ -4614,7 +4727,7 @@ components:
         warmth: {$ref: '#/components/schemas/Warmth', description: '`warmth` is set on a standby that has a list of the primary''s hot blocks, and on a new primary that loads them.'}
         archived: {type: string, examples: [16/B374D848], description: '`archived` is the LSN below which the primary has archived all WAL, also with the team''s archive command.'}
         archiveError: {type: string, description: '`archiveError` is the reason why WAL archiving on the primary fails or lags.'}
-        archiveErrorReasons: {type: array, items: {type: string, enum: [permanent, no_space, filled_disk, damaged, amcheck, no_quorum, pending, wrong_repository, encryption_key, no_secrets, access_denied, postgres]}, description: '`archiveErrorReasons` are the reasons of the error with which archive_command has then last failed.'}
+        archiveErrorReasons: {type: array, items: {type: string, enum: [permanent, no_space, filled_disk, damaged, amcheck, no_quorum, pending, wrong_repository, second_writer, encryption_key, no_secrets, access_denied, postgres]}, description: '`archiveErrorReasons` are the reasons of the error with which archive_command has then last failed.'}
         archiveCommandError: {type: string, description: '`archiveCommandError` is like `archiveError`, for the team''s archive command.'}
         archiveCommandPending: {type: integer, description: '`archiveCommandPending` is the number of WAL files that wait for that command.'}
         repository: {$ref: '#/components/schemas/ArchiveStatus', description: '`repository` is what the primary''s host has verified in the backup repository.'}
@@ -4883,6 +4996,14 @@ components:
         name: {type: string}
         field: {type: string}
         message: {type: string}
+    MissingWAL:
+      type: object
+      description: MissingWAL is WAL that an instance holds and the primary lacks because hosts went back in time.
+      required: [instance, from, to]
+      properties:
+        instance: {type: string}
+        from: {type: string, examples: [16/B374D848], description: where the histories fork}
+        to: {$ref: '#/components/schemas/Position', description: the instance has at least this much}
     Move:
       type: object
       description: Move is a switchover.
@@ -4986,6 +5107,7 @@ components:
         team: {type: string, description: owner of the repository's secrets}
         live: {type: boolean, description: the running source is copied instead}
         host: {type: string, description: on which a thin clone is made}
+        incarnation: {type: string, description: that of Clone.Instance when the clone was requested}
         fallback: {$ref: '#/components/schemas/Repository', description: '`fallback` is the other repository of the source, which is tried if `repository` fails or lacks WAL.'}
         backup: {type: string, description: 'These are the IDs of the backups that the plan chose in the two. Without the second, `fallback` only provides WAL.'}
         fallbackBackup: {type: string}
@@ -5284,6 +5406,7 @@ components:
       description: PruneRequest is the body of POST /v1/clusters/{name}/prune-backups, which deletes earlier series in the background. The response lists them.
       properties:
         before: {type: string, format: date-time, description: spare the series that ended after this time}
+        series: {type: string, description: spare all but the series with this UID}
         forget: {type: boolean, description: 'remove them from the history, and leave their files alone'}
         dryRun: {type: boolean}
     PubSubReport:
@@ -5399,6 +5522,9 @@ components:
         unused: {type: array, items: {$ref: '#/components/schemas/UnusedPeriod'}, description: oldest first}
         archived: {$ref: '#/components/schemas/RecoveryPoint', description: how far the archive is known to reach}
         files: {$ref: '#/components/schemas/FileChecks', description: the verdicts on packs and other files}
+        foreign: {$ref: '#/components/schemas/ForeignWAL', description: '`foreign` is what a second writer has left in the series. No backup is taken or deleted until that is set aside.'}
+        setAside: {$ref: '#/components/schemas/SetAsideRequest'}
+        rediscovered: {$ref: '#/components/schemas/Position', description: '`rediscovered` is where the WAL ended when the lists were last read anew, because the hosts had gone back in time.'}
         last: {type: object, additionalProperties: {$ref: '#/components/schemas/BackupOutcome'}, description: of each kind of operation on backups}
         verified: {$ref: '#/components/schemas/BackupOutcome', description: the last drill that passed}
         relisted: {type: integer, description: the canceled one that the lists reflect}
@@ -5470,6 +5596,7 @@ components:
         lsn: {type: string, examples: [16/B374D848]}
         before: {type: string, description: 'the ID of a change, whose transaction is the first to be left out'}
         backup: {type: string, description: 'ID of the base backup to begin with; by default, pgctl chooses'}
+        series: {type: string, description: 'UID of the series of backups, such as one that was set aside'}
         salvage: {type: boolean, description: '`salvage` leaves the pages empty whose blocks are lost, if no intact backup reaches the target.'}
         database: {type: string, description: '`database`, optionally with `table`, restores only that object into the running cluster, and replaces nothing.'}
         table: {type: string, description: as in SQL; by default in the schema public}
@@ -5505,6 +5632,16 @@ components:
       properties:
         origin: {type: string, description: such as "ALTER SYSTEM"}
         undo: {type: string, description: one SQL statement}
+    Revert:
+      type: object
+      description: Revert is the evidence that copies of a cluster have gone back in time, as after a revert to a snapshot. It lasts until the cluster has a steady primary again. It is replaced, never modified.
+      properties:
+        instances: {type: array, items: {$ref: '#/components/schemas/Copy'}, description: '`instances` have less WAL than they are known to have had. They count towards no quorum.'}
+        restarted: {type: array, items: {type: string}, description: '`restarted` have restarted with less WAL than `best`. Whether they ever had more is unknown.'}
+        best: {type: string, description: '`best` is the instance with the most WAL that can be promoted, or else the primary that is serving. It is empty while positions are missing.'}
+        ahead: {type: array, items: {$ref: '#/components/schemas/Copy'}, description: '`ahead` have WAL that `best` lacks, and that may hold acknowledged commits.'}
+        archive: {$ref: '#/components/schemas/Position', description: '`archive` is the end of WAL that only a repository has, or unknown if there is none.'}
+        lossless: {type: boolean, description: '`lossless` is true if a failover to `best` needs no consent to a loss.'}
     Rollback:
       type: object
       description: Rollback records that a change of parameters was undone because an instance failed to start with it.
@@ -5666,6 +5803,8 @@ components:
         unused: {type: array, items: {$ref: '#/components/schemas/UnusedPeriod'}, description: oldest first}
         archived: {$ref: '#/components/schemas/RecoveryPoint', description: how far the archive is known to reach}
         files: {$ref: '#/components/schemas/FileChecks', description: the verdicts on packs and other files}
+        foreign: {$ref: '#/components/schemas/ForeignWAL', description: what a second writer has left in it}
+        branch: {$ref: '#/components/schemas/Branch', description: present if it was set aside from another series}
         cluster: {type: string}
         clusterID: {type: string, description: of the cluster that wrote it}
         team: {type: string, description: also owns the secrets of `repository`}
@@ -5674,7 +5813,7 @@ components:
         spec: {$ref: '#/components/schemas/ClusterSpec', description: '`spec` and `tuned` are the cluster''s at the end of the series. They define a copy that needs an older version or whose source is purged, and the retention of a purged cluster''s backups.'}
         tuned: {type: object, additionalProperties: {type: string}}
         ended: {type: string, format: date-time, description: The rest is zero for the series that the cluster is writing to.}
-        endedBy: {type: string, enum: [restore, undo, upgrade, rollback, cutover, repository, purge, release, loss]}
+        endedBy: {type: string, enum: [restore, undo, upgrade, rollback, cutover, repository, purge, release, loss, set-aside]}
         complete: {type: boolean, description: 'its primary had stopped, and all WAL up to then is archived'}
         added: {type: string, format: date-time, description: when it was recovered from another installation}
         expiry: {$ref: '#/components/schemas/Expiry', description: present while expired files remain to be deleted}
@@ -5712,6 +5851,14 @@ components:
         pid: {type: integer}
         idle: {type: boolean, description: outside a transaction}
         xminAge: {type: integer, description: holds back VACUUM by at least this many transactions}
+    SetAsideRequest:
+      type: object
+      description: SetAsideRequest asks the primary's host to move the ForeignWAL of a series into series of its own.
+      required: [id, at]
+      properties:
+        id: {type: string, description: random; part of the UIDs of those series}
+        at: {type: string, format: date-time}
+        error: {type: string, description: why the last attempt has failed}
     Setting:
       type: object
       description: Setting is the response to GET and PUT /v1/settings/{key}.
@@ -5913,6 +6060,26 @@ components:
         ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
         clusters: {type: array, items: {$ref: '#/components/schemas/ClusterStatus'}, description: 'worst first, then by name'}
         installation: {$ref: '#/components/schemas/InstallationStatus', description: absent for a caller that is restricted to a team}
+    StoreRevert:
+      type: object
+      description: StoreRevert records that a host had seen changes which the Raft servers no longer have, because a majority of them went back in time.
+      required: [host, at, index]
+      properties:
+        host: {type: string}
+        at: {type: string, format: date-time, description: when it was recorded}
+        index: {type: integer, description: store index at which it was recorded}
+        path: {type: string, description: '`path` is the file on `host` that has the state with those changes. It is empty if the host had no copy of the state.'}
+        partial: {type: boolean, description: '`partial` is set if the host was no server. Its copy has no secrets, and nobody has verified `changes`.'}
+        changes: {type: array, items: {type: string}, description: '`changes` describes what was lost, such as "cluster orders was created", with revocations first. It has no secrets.'}
+        omitted: {type: integer, description: '`omitted` is the number of further changes.'}
+    StoreReverts:
+      type: object
+      description: StoreReverts is the response of GET /v1/store-reverts. It has an entry for each host that had seen lost changes.
+      required: [index, ageMs, reverts]
+      properties:
+        index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
+        ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
+        reverts: {type: array, items: {$ref: '#/components/schemas/StoreRevert'}}
     Subscription:
       type: object
       description: Subscription is a declared subscription. Its publisher is either `cluster`, or the server that the later fields name.
@@ -5937,6 +6104,7 @@ components:
         prepared: {type: boolean, description: '`to` is ready, so `from` may stop'}
         released: {type: boolean, description: '`to` cannot take over directly; a normal election follows'}
         lossy: {type: boolean, description: the operator accepted the loss of acknowledged commits}
+        fence: {type: boolean, description: 'despite `lossy`, wait until `from` can no longer commit'}
     SyncRule:
       type: object
       description: 'SyncRule is the condition for acknowledging a commit: any `acks` of `standbys` must have flushed it. It corresponds to synchronous_standby_names on `primary`. `lost` lists the incarnations that may have acknowledged commits under the rule and whose data no longer exists. `acks` ≤ len(`standbys`)+len(`lost`) always holds. A newly requested rule has `acks` ≤ len(`standbys`), and `acks` is 0 only if there are no standbys.'
@@ -6004,6 +6172,16 @@ components:
         cleanShutdown: {type: boolean, description: '`cleanShutdown` is set if the former primary had shut down, and the timeline continues all of its WAL.'}
         dataLossAccepted: {type: boolean, description: '`dataLossAccepted` is set after a failover with --allow-data-loss. Instances that may hold later commits keep their data instead of being rewound.'}
         unsafeCommits: {type: boolean, description: '`unsafeCommits` is set if the former primary last reported a setting that lowers synchronous_commit. The store copies it from the cluster''s status.'}
+        comparison: {$ref: '#/components/schemas/Comparison', description: '`comparison` is set if no quorum of instances had kept running.'}
+        afterRevert: {type: boolean, description: '`afterRevert` is set if an instance was known to have gone back in time.'}
+        missing: {$ref: '#/components/schemas/MissingWAL', description: '`missing` is set once an instance has returned with commits that this timeline lacks. It is never modified.'}
+    TimelineSwitch:
+      type: object
+      description: 'TimelineSwitch is one line of a timeline history file: `timeline` ended at `end`, where its child began.'
+      required: [timeline, end]
+      properties:
+        timeline: {type: integer}
+        end: {type: string, examples: [16/B374D848]}
     TokenEntry:
       type: object
       description: TokenEntry describes a token. Its secret text is not stored.
@@ -6032,6 +6210,12 @@ components:
         index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
         ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
         tokens: {type: array, items: {$ref: '#/components/schemas/TokenEntry'}, description: sorted by name}
+    TrustedWAL:
+      type: object
+      description: TrustedWAL is the part of an archive that belongs to the primary's history. The zero value trusts all of it.
+      properties:
+        history: {type: array, items: {$ref: '#/components/schemas/TimelineSwitch'}, description: '`history` ends with the last timeline that can be followed, and the LSN from which its segments are foreign. If none is, that LSN is the highest possible one.'}
+        segmentSize: {type: integer, description: in bytes}
     UnarchivedWAL:
       type: object
       description: UnarchivedWAL is WAL that a stopped or former primary has left on its host. That host archives it, even after the instance was removed.
@@ -6075,6 +6259,8 @@ components:
         report: {$ref: '#/components/schemas/UpgradeReport'}
         accepted: {type: array, items: {type: string}, description: the losses and the names that an operator has agreed to}
         link: {type: boolean, description: pg_upgrade links the primary's files instead of copying them}
+        host: {type: string, description: '`host` runs pg_upgrade on the real data, and had the boot ID `boot` when it was told to. Both are empty before that.'}
+        boot: {type: string}
         stopped: {type: string, format: date-time, description: when the primary was told to stop}
         downtime: {type: number, description: seconds from then until the new primary was told to open}
     UpgradePlan:
@@ -6253,7 +6439,7 @@ components:
         cluster: {type: string, description: 'in which the change failed, unless it belongs to another team'}
         message: {type: string, description: completes a sentence that begins with "the restart"}
         failed: {type: boolean, description: '`failed` is true if the last attempt of an operation has failed.'}
-        reasons: {type: array, items: {type: string, enum: [permanent, no_space, filled_disk, damaged, amcheck, no_quorum, pending, wrong_repository, encryption_key, no_secrets, access_denied, postgres]}, description: '`reasons` are those of the error of the last attempt, while an operation waits for the next.'}
+        reasons: {type: array, items: {type: string, enum: [permanent, no_space, filled_disk, damaged, amcheck, no_quorum, pending, wrong_repository, second_writer, encryption_key, no_secrets, access_denied, postgres]}, description: '`reasons` are those of the error of the last attempt, while an operation waits for the next.'}
     Warmth:
       type: object
       description: Warmth is how much of the primary's hot blocks an instance had in memory when it last checked.

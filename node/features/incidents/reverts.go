@@ -87,7 +87,8 @@ func (a *account) holdsMissingCommits(instance string) bool {
 func (a *account) describeAcceptedLoss() string {
 	var facts []string
 	for _, e := range a.related.between(a.from, a.to) {
-		if e.Kind == model.EventRevertInstance || (e.Kind == model.EventComparisonChanged && e.Severity != model.SeverityInfo) {
+		isHeld := e.Kind == model.EventComparisonChanged && e.Severity != model.SeverityInfo
+		if isHeld || e.Kind == model.EventRevertInstance {
 			facts = append(facts, e.Message)
 		}
 	}

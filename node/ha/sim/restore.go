@@ -47,7 +47,10 @@ func newerThan(local *ha.Local, l *model.Leadership) bool {
 // unreachable can lose data.
 func (w *World) runOperator() {
 	now := w.raft.latest()
-	if now.leadership.Phase != model.Unknown || now.leadership.Revert != nil || w.intN(40) > 0 && (w.Faults != nil || w.intN(4) > 0) {
+	if now.leadership.Phase != model.Unknown || now.leadership.Revert != nil {
+		return
+	}
+	if w.intN(40) > 0 && (w.Faults != nil || w.intN(4) > 0) {
 		return
 	}
 	s := w.raft.leader
