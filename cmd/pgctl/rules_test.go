@@ -197,7 +197,7 @@ func definedOption(node ast.Node) string {
 
 // readingVerbs are the only ones that may lack an Effect, so that none is forgotten.
 var readingVerbs = strings.Fields(`advise bundle ca compare completion diff doctor dsn events explain export extract
-	get help history list logs manifests password profile psql replay save schema show sql status top ui validate
+	get help history list logs lost manifests password profile psql replay save schema show sql status top ui validate
 	version view wait whatif`)
 
 // leastEffects has the verbs that promise a confirmation wherever they appear.
@@ -234,7 +234,7 @@ var immediate = []string{
 	"secret delete", "system dns disable-updates", "system dns enable-updates", "system kit", "system raft recover",
 	"system raft restore", "system rollback", "system setting apply", "system setting set", "system upgrade",
 	"system vip add", "system vip remove", "system webhook delete", "system webhook set", "system webhook test",
-	"up", "upgrade minor",
+	"system raft dismiss", "up", "upgrade minor",
 }
 
 func checkWaiting(t *testing.T, l leaf) {
