@@ -211,7 +211,7 @@ func newRevertStory(t *testing.T) (s *backupStory, repository string, snapshot h
 	s, repository = newWindowStory(t, "orders", 2)
 	waitHealthy(t, s.name, 1)
 	s.awaitRestorable(s.commitUpTo(10), 1)
-	return s, repository, snapshotHosts(t, "dev-1", "dev-2", "dev-3")
+	return s, repository, snapshotHosts(t, "dev-1", "dev-2", "dev-3", "dev-4")
 }
 
 // writeFuture commits the numbers up to 30, with a backup at 20, and returns the ID of that.
@@ -244,7 +244,10 @@ func TestRevertedHostsRestoreFromRepository(t *testing.T) {
 	mustRun(t, "switchover", s.name, "--yes")
 	s.writeFuture()
 
-	snapshot.revertAndStart(t)
+	servers := []string{"dev-1", "dev-2", "dev-3"} // the fourth host may then notice that the store has gone back
+	snapshot.revert(t, servers...)
+	startHosts(t, servers...)
+	waitForHosts(t)
 	runPrinted(t, s.printedStatus("repository-ahead"), "restore orders", "--confirm", s.name)
 	waitForResult(t, dsn(t, s.name), countNumbers, "30 up to 30")
 	s.waitIdle(s.name, 1)
