@@ -204,7 +204,7 @@ func (c *chooser) choose(except []string) (repository.Record, model.TimelineHist
 	}
 
 	for n, b := range series.Backups {
-		if target.Backup == "" && slices.Contains(c.Planned, b.ID) && series.Leads(b, target) {
+		if target.Backup == "" && slices.Contains(c.Backups.Planned, b.ID) && series.Leads(b, target) {
 			i = n
 		}
 	}
@@ -221,7 +221,7 @@ func (c *chooser) seriesOf(all []repository.Record) model.Series {
 	for i := range series.Backups {
 		b := &series.Backups[i]
 		*b = all[i].BaseBackup
-		if slices.Contains(c.Bad, b.ID) && !b.Checked.Bad() {
+		if slices.Contains(c.Backups.Bad, b.ID) && !b.Checked.Bad() {
 			b.Checked = model.Verdict{At: b.Finished, Reason: "it has failed a drill or restore"}
 		}
 		for _, f := range c.findings {

@@ -40,10 +40,13 @@ type Goal struct {
 	// OtherForWAL rules out the backups of the other repository.
 	OtherForWAL bool `json:"otherForWAL,omitempty"`
 
-	// These are IDs of backups, as the store knows them: the one to try first in each repository, and those whose data
-	// has failed a check.
-	Planned []string `json:"planned,omitempty"`
-	Bad     []string `json:"bad,omitempty"`
+	Backups KnownBackups `json:"backups,omitzero"`
+}
+
+// KnownBackups has IDs of backups, as the store knows them.
+type KnownBackups struct {
+	Planned []string `json:"planned,omitempty"` // the one to try first in each repository
+	Bad     []string `json:"bad,omitempty"`     // their data has failed a check
 }
 
 // Postgres describes the temporary server that replays WAL.

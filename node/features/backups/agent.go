@@ -223,9 +223,9 @@ func (a *Agent) prepareRestore(
 		OtherForWAL: origin.FallbackBackup == "",
 	}
 	for _, e := range sources {
-		goal.Bad = append(goal.Bad, failedChecks(e.Backups)...)
+		goal.Backups.Bad = append(goal.Backups.Bad, failedChecks(e.Backups)...)
 		if id := neededBackup(e.Series, origin); id != "" {
-			goal.Planned = append(goal.Planned, id)
+			goal.Backups.Planned = append(goal.Backups.Planned, id)
 		}
 	}
 	goal.Target.Mask = "" // see withRequest
