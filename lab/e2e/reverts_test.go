@@ -28,7 +28,7 @@ func TestRevertedPrimaryStaysClosed(t *testing.T) {
 	snapshot.revert(t)
 	startHosts(t, host)
 
-	p := awaitRemedy(t, cluster, "reverted")
+	p := awaitRemedy(t, cluster, "instance-reverted")
 	if p.Instance != primary || strings.Contains(p.Command, "--allow-data-loss") {
 		t.Errorf("want a lossless failover away from %s, got %+v", primary, p)
 	}
@@ -64,7 +64,7 @@ func TestTwoRevertedHosts(t *testing.T) {
 	startHosts(t, hosts...)
 	eventually(t, "the cluster has a primary", func() (bool, string) {
 		status, err := tryJSON[api.StatusResponse]("status", cluster)
-		if len(status.Problems) > 0 && status.Problems[0].Code == "reverted" && status.Problems[0].Command != "" {
+		if len(status.Problems) > 0 && status.Problems[0].Code == "instance-reverted" && status.Problems[0].Command != "" {
 			t.Logf("%+v", status.Problems[0])
 			_, err = runCLI("", strings.Fields(status.Problems[0].Command)[1:]...)
 		}

@@ -134,7 +134,7 @@ func (t Timeline) checkQuiet() error {
 
 // RevertCodes are the problems that tell of a host that went back in time, or of a copy of one.
 var RevertCodes = []model.ProblemCode{
-	"reverted", "commits-missing", "repository-ahead", "second-writer", "store-reverted",
+	"instance-reverted", "commits-missing", "repository-ahead", "second-writer", "store-reverted",
 }
 
 func (t Timeline) checkNoFalseRevert() error {

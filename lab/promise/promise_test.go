@@ -113,14 +113,14 @@ func TestCheck(t *testing.T) {
 			i.NoQuorum = true
 			i.silenceServers(0)
 		}},
-		{"revert that never was", "H5", func(i *incident) { i.Samples[50].Problems = []api.Problem{{Code: "reverted"}} }},
+		{"revert that never was", "H5", func(i *incident) { i.Samples[50].Problems = []api.Problem{{Code: "instance-reverted"}} }},
 		{"event before the revert", "H5", func(i *incident) {
 			i.Reverted = second(45)
-			i.Events[1].Code = "reverted"
+			i.Events[1].Code = "instance-reverted"
 		}},
 		{"revert that was", "", func(i *incident) {
 			i.Reverted = second(10)
-			i.Samples[50].Problems = []api.Problem{{Code: "reverted"}}
+			i.Samples[50].Problems = []api.Problem{{Code: "instance-reverted"}}
 		}},
 		{"understated", "H4", func(i *incident) { i.Events[1].OutageMs = 27_900 }},
 		{"overstated", "H4", func(i *incident) { i.Events[1].OutageMs = 32_100 }},

@@ -64,7 +64,7 @@ var (
 
 	codeComparisonRunning = problems.Declare("comparison-running",
 		"The primary's host has restarted, and its WAL is being compared with the other copies.")
-	codeReverted = problems.Declare("reverted",
+	codeReverted = problems.Declare("instance-reverted",
 		"Instances have gone back in time, as after a revert to a snapshot, and the cluster has no primary.")
 	codeRepositoryAhead = problems.Declare("repository-ahead",
 		"All instances have restarted, and the repository has WAL that none of them has.")
