@@ -84,6 +84,7 @@ func TestRunningPrimaryGoesBackInTime(t *testing.T) {
 	mustRun(t, "cluster", "pause", cluster)
 	primary, host := primaryOf(t, cluster)
 	address := dsn(t, cluster)
+	sqlAsSuperuser(t, cluster, "grant pg_monitor to app")
 	w := startWriter(t, cluster)
 
 	snapshot := snapshotHosts(t, host)
