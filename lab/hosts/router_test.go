@@ -202,7 +202,7 @@ func TestInvalidConfig(t *testing.T) {
 		{Name: "lab-test-x", Sites: []int{0}},
 		{Name: "lab-test-x", Sites: []int{21}},
 	} {
-		if l, err := create(c); err == nil {
+		if l, err := create(c, ""); err == nil {
 			t.Errorf("%+v: created %s, want an error", c, l.Dir)
 		}
 	}
