@@ -23,7 +23,7 @@ linters:
       # forbidigo applies to the code that runs in the daemon and can meet a tenant's input.
       - path-except: ^(node|monitor|pamoauth|postgres|system/(process|systemd))
         linters: [forbidigo]
-      - path: ^postgres/(upgrade/|archive/(archive|batch|dir|edits|pair|records|resolve|wal|walfile)\.go) # not run by root
+      - path: ^postgres/(upgrade/|archive/(archive|batch|dir|edits|foreign|pair|records|resolve|wal|walfile)\.go) # not run by root
         linters: [forbidigo]
       - path: _test\.go$|^node/ha/sim/|^postgres/(facts|pgtest)/
         linters: [forbidigo]

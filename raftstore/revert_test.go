@@ -366,8 +366,11 @@ func TestServerThatJoinedInLostChanges(t *testing.T) {
 
 func TestLostChangesAreNamed(t *testing.T) {
 	both := []Command{
-		putCluster("back"), DeleteCluster{Name: "back"}, putCluster("gone"), putCluster("same"), putCluster("tuned"),
-		PutHost{model.Host{Name: "old"}}, RecordCertificate{Host: "old", Fingerprint: renewedCert},
+		putCluster("back"),
+		DeleteCluster{Name: "back"},
+		putCluster("gone"), putCluster("same"), putCluster("tuned"),
+		PutHost{model.Host{Name: "old"}},
+		RecordCertificate{Host: "old", Fingerprint: renewedCert},
 		PutNamedSecret{Secret: NamedSecret{Owner: "acme", Name: "s3", Keys: []string{"k"}, Ciphertext: []byte("a")}},
 	}
 	kept := newTestFSM(t)

@@ -113,7 +113,9 @@ func TestCheck(t *testing.T) {
 			i.NoQuorum = true
 			i.silenceServers(0)
 		}},
-		{"revert that never was", "H5", func(i *incident) { i.Samples[50].Problems = []api.Problem{{Code: "instance-reverted"}} }},
+		{"revert that never was", "H5", func(i *incident) {
+			i.Samples[50].Problems = []api.Problem{{Code: "instance-reverted"}}
+		}},
 		{"event before the revert", "H5", func(i *incident) {
 			i.Reverted = second(45)
 			i.Events[1].Code = "instance-reverted"

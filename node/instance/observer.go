@@ -143,10 +143,7 @@ func (o *observer) describe(ctx context.Context, obs *node.Observation, seen con
 		o.startup.observe(obs, &seen) // may change the state to Running
 	}
 	if obs.State == ha.Down {
-		if err := o.pg.VerifyPosition(); model.CodeOf(err) == model.CodeRefused {
-			obs.DirectoryError = err.Error()
-		}
-		obs.Position = o.startup.stoppedEnd()
+		o.describeDataDirectory(obs)
 	} else {
 		o.startup.forgetStoppedEnd()
 	}
@@ -179,6 +176,14 @@ func (o *observer) describe(ctx context.Context, obs *node.Observation, seen con
 	if up := st.runtime.Upstream; up != nil && up.Outside != nil {
 		o.source.observe(obs, &seen)
 	}
+}
+
+// describeDataDirectory adds to obs what the files of a stopped instance say.
+func (o *observer) describeDataDirectory(obs *node.Observation) {
+	if err := o.pg.VerifyPosition(); model.CodeOf(err) == model.CodeRefused {
+		obs.DirectoryError = err.Error()
+	}
+	obs.Position = o.startup.stoppedEnd()
 }
 
 // describeSettings copies the results of reconciliation to obs.

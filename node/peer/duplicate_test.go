@@ -38,8 +38,12 @@ func TestVerdicts(t *testing.T) {
 			{100 * ms, resumed, verdictWait}, {1100 * ms, original, 0}, {1200 * ms, resumed, verdictDuplicate},
 		},
 		"return to a snapshot with memory": {
-			{3000 * ms, rebooted, verdictFree}, {3100 * ms, rebooted, 0}, {3500 * ms, original, verdictWait},
-			{5100 * ms, original, verdictFree}, {5200 * ms, original, 0}, {6500 * ms, original, 0},
+			{3000 * ms, rebooted, verdictFree},
+			{3100 * ms, rebooted, 0},
+			{3500 * ms, original, verdictWait},
+			{5100 * ms, original, verdictFree},
+			{5200 * ms, original, 0},
+			{6500 * ms, original, 0},
 			{6600 * ms, rebooted, verdictWait},
 		},
 	} {
