@@ -36,6 +36,11 @@ func monotonic() time.Duration {
 
 // recordAck adds an acknowledgement to its timeline and the journal. The caller must hold w.mu.
 func (w *Writer) recordAck(a ack) {
+	if w.config.Reverts != nil && w.config.Reverts() != w.reverts {
+		w.reverts = w.config.Reverts()
+		clear(w.timelines)
+	}
+
 	t := w.timelines[a.timeline]
 	if t == nil {
 		t = &timelineAcks{firstReceived: a.received}

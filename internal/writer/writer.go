@@ -33,6 +33,11 @@ type Config struct {
 	Journal io.Writer
 	// Pooled tells instances apart by cluster_name instead of by address, since several poolers lead to one primary.
 	Pooled bool
+	// Excused, if set, names the rows that do not count as missing, because a test has destroyed every copy of them.
+	Excused func(id int64) bool
+	// Reverts, if set, counts the times that all hosts went back in time. They may then use a timeline again, so the
+	// search for split brain begins anew.
+	Reverts func() int64
 }
 
 const (
@@ -72,6 +77,7 @@ type Writer struct {
 	longest      time.Duration
 	gapBegan     time.Time
 	timelines    map[string]*timelineAcks // by timeline
+	reverts      int64                    // Config.Reverts as of timelines
 	failure      error                    // most recent connection or write error
 	journalErr   error
 }
@@ -285,24 +291,6 @@ func (w *Writer) Acknowledged() []int64 {
 	return slices.Sorted(slices.Values(w.acknowledged))
 }
 
-// Excuse takes rows out of the record, because the test itself has destroyed every copy of them. ids must be sorted.
-func (w *Writer) Excuse(ids []int64) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.acknowledged = slices.DeleteFunc(w.acknowledged, func(id int64) bool {
-		_, excused := slices.BinarySearch(ids, id)
-		return excused
-	})
-}
-
-// ForgetTimelines begins the search for split brain anew. After all hosts have gone back in time, they may use a
-// timeline again.
-func (w *Writer) ForgetTimelines() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	clear(w.timelines)
-}
-
 // Failure returns the most recent connection or write error joined with any journal error, or nil.
 func (w *Writer) Failure() error {
 	w.mu.Lock()
@@ -352,7 +340,7 @@ func (w *Writer) MissingAt(ctx context.Context, dsn string) ([]int64, error) {
 
 	var missing []int64
 	for _, id := range expected {
-		if !present[id] {
+		if !present[id] && (w.config.Excused == nil || !w.config.Excused(id)) {
 			missing = append(missing, id)
 		}
 	}

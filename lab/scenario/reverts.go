@@ -242,7 +242,7 @@ func (r *revertRound) cutPower(ctx context.Context) error {
 	r.evidence.beforeRevert = r.client.Acknowledged()
 
 	if len(r.plan.order) == len(r.seats) { // nobody may remember the latest timeline
-		r.client.ForgetTimelines()
+		r.fullReverts.Add(1)
 	}
 	return nil
 }

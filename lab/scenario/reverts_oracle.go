@@ -100,7 +100,8 @@ func (r *revertRound) judge(ctx context.Context) error {
 		}
 	}
 
-	r.client.Excuse(lost)
+	r.excused = append(r.excused, lost...)
+	slices.Sort(r.excused)
 	return nil
 }
 

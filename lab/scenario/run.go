@@ -103,6 +103,9 @@ type run struct {
 	lookup func(ctx context.Context, host string) ([]string, error) // the writer's resolver; may be nil
 	route  api.DSNRequest                                           // of the scenario
 
+	excused     rows         // lost to a revert that left no copy of them
+	fullReverts atomic.Int64 // of all hosts at once
+
 	application *pgx.ConnConfig // known before the fault, which may take the API away
 }
 
@@ -298,6 +301,8 @@ func (r *run) startWriter(ctx context.Context, dsn string, journal io.Writer, lo
 		WriteTimeout:   timeout,
 		Journal:        journal,
 		Paused:         r.paused.Load,
+		Excused:        func(id int64) bool { return r.excused.has(id) },
+		Reverts:        r.fullReverts.Load,
 		Pooled:         true, // neither the virtual IP nor a proxy identifies an instance
 	})
 	if err != nil {
