@@ -162,8 +162,8 @@ func (g *group) follower() int {
 
 func (g *group) addresses() []string {
 	var all []string
-	for _, c := range g.configs {
-		all = append(all, c.Listen)
+	for i := range g.configs { // agents call this while start changes other fields
+		all = append(all, g.configs[i].Listen)
 	}
 	return all
 }
