@@ -123,11 +123,15 @@ func (h *Check) explainBestCopy(p *api.Problem, r *model.Revert) {
 		p.Hint += "; commits that it had not received would be lost"
 	}
 
-	silent := slices.DeleteFunc(h.desiredRunning(), func(i model.Incarnation) bool { return !h.Unreachable(i) })
-	if len(silent) > 0 {
+	if silent := h.silentInstances(); len(silent) > 0 {
 		p.WaitingFor = h.refs(silent...)
 		p.Hint = "start " + h.names(silent) + " if you can; or else " + p.Hint
 	}
+}
+
+// silentInstances returns those that should be running and do not answer.
+func (h *Check) silentInstances() []model.Incarnation {
+	return slices.DeleteFunc(h.desiredRunning(), func(i model.Incarnation) bool { return !h.Unreachable(i) })
 }
 
 // explainRepositoryAhead completes p if no instance has all archived WAL. pgctl cannot tell who has written that.
@@ -137,6 +141,15 @@ func (h *Check) explainRepositoryAhead(p *api.Problem, r *model.Revert) {
 	p.Instance = ""
 	p.Message = "the repository has later WAL than any instance"
 	p.Reason = fmt.Sprintf("it ends at %s; %s", r.Archive, p.Reason)
+
+	// A restore waits for such an instance, and then replaces its data.
+	if silent := h.silentInstances(); len(silent) > 0 {
+		p.WaitingFor = h.refs(silent...)
+		p.Hint = fmt.Sprintf("start %s first, which may have commits that were never archived; "+
+			"only if that is impossible, run %s", h.names(silent), Command("restore", name))
+		return
+	}
+
 	p.Command = Command("restore", name, "--confirm", name)
 	p.Hint = fmt.Sprintf("if the hosts were reverted, restore the cluster from the repository; "+
 		"to look at that data first, run pgctl clone %s %[1]s-later; "+
