@@ -86,11 +86,17 @@ func (a *account) holdsMissingCommits(instance string) bool {
 // describeAcceptedLoss returns a colon and the evidence of a revert that the operator had, or "".
 func (a *account) describeAcceptedLoss() string {
 	var facts []string
+	var comparison model.Event // each replaces the one before, as when another host has returned
 	for _, e := range a.related.between(a.from, a.to) {
-		isHeld := e.Kind == model.EventComparisonChanged && e.Severity != model.SeverityInfo
-		if isHeld || e.Kind == model.EventRevertInstance {
+		switch e.Kind {
+		case model.EventRevertInstance:
 			facts = append(facts, e.Message)
+		case model.EventComparisonChanged:
+			comparison = e
 		}
+	}
+	if comparison.Severity == model.SeverityError {
+		facts = append(facts, comparison.Message)
 	}
 	if len(facts) == 0 {
 		return ""
