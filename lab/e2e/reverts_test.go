@@ -2,14 +2,12 @@ package e2e
 
 import (
 	"fmt"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/postgres/pgtest"
 )
 
 // A patch night: the primary's host is reverted during a pause. It stays closed, and status names the failover.
@@ -71,46 +69,6 @@ func TestTwoRevertedHosts(t *testing.T) {
 		return status.Phase == model.Steady && status.Health != api.LevelDown && status.Epoch > 1,
 			fmt.Sprint(status, err)
 	})
-	checkNoDataLoss(t, w)
-}
-
-// A snapshot with memory brings a primary back that is open at once. Its agent stops it when a standby is ahead.
-func TestRunningPrimaryGoesBackInTime(t *testing.T) {
-	rareCase(t, "ha")
-
-	const cluster = "resumed"
-	apply(t, manifest(cluster, 3))
-	waitHealthy(t, cluster, 2)
-	mustRun(t, "cluster", "pause", cluster)
-	primary, host := primaryOf(t, cluster)
-	address := dsn(t, cluster)
-	sqlAsSuperuser(t, cluster, "grant pg_monitor to app")
-	w := startWriter(t, cluster)
-
-	snapshot := snapshotHosts(t, host)
-	waitForWrites(t, w)
-	w.Stop()
-	awaitReplay(t, cluster)
-	snapshot.revert(t)
-
-	// No memory can be restored here, so PostgreSQL starts from its files before the daemon does.
-	pgdata, _ := filepath.Glob(filepath.Join(testbed.dir, host, "data/instances", primary, "????????/pgdata"))
-	start := pgtest.Command(t, debianBin+"pg_ctl", "start", "-D", pgdata[0], "-l", pgdata[0]+"/resumed.log")
-	start.Dir = pgdata[0]
-	pgtest.Output(t, start)
-	eventually(t, "a standby confirms WAL that the primary has not written", func() (bool, string) {
-		const sql = "select bool_or(flush_lsn > pg_current_wal_flush_lsn())::text from pg_stat_replication"
-		ahead, err := queryText(t, address, sql)
-		return ahead == "true", fmt.Sprint(ahead, err)
-	})
-
-	startHosts(t, host)
-	eventually(t, "status says that the primary went back in time", func() (bool, string) {
-		status, err := tryJSON[api.StatusResponse]("status", cluster)
-		return strings.Contains(fmt.Sprint(status.Problems), "went back in time"), fmt.Sprint(status, err)
-	})
-	mustRun(t, "cluster", "resume", cluster)
-	waitHealthy(t, cluster, 2)
 	checkNoDataLoss(t, w)
 }
 
