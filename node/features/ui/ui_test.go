@@ -151,6 +151,7 @@ func TestAdoptedClusterShowsItsOrigin(t *testing.T) {
 // TestPages covers what needs no PostgreSQL. TestConsole in lab/e2e covers the rest.
 func TestPages(t *testing.T) {
 	const markup = `<img src=x onerror="document.title='injected'">`
+	b := browser.Start(t) // first, since it may skip the test
 	backend := apitest.New(t)
 	addClusters(t, backend)
 	backend.EditHeartbeats(func(live *api.LiveStatus) {
@@ -163,7 +164,6 @@ func TestPages(t *testing.T) {
 	backend.Commit(apitest.Events(model.Event{
 		Cluster: "app777x", Kind: model.EventDiskLow, Message: markup + "\x1b\u202e",
 	}))
-	b := browser.Start(t)
 	b.Open(serve(t, backend).LaunchURL())
 
 	// The cluster in trouble comes first, only one page of rows is drawn, and the key has left the URL.
