@@ -52,7 +52,9 @@ func promote(v View, best *Member, reason string) Decision {
 	if lossy {
 		reason = "an operator accepted a loss: " + reason
 	}
-	next.Phase, next.Primary, next.ChosenAt = model.Promoting, best.Incarnation, best.position()
+	next.Phase = model.Promoting
+	next.Primary = best.Incarnation
+	next.ChosenAt = best.position()
 	durations := model.FailoverDurations{Detection: next.DetectionTime, Election: v.PhaseAge}
 	durations.Election += unaccounted(&v, durations.Total())
 	next.History = append(next.History, model.TimelineRecord{
@@ -285,7 +287,9 @@ func completePromotion(v View, primary *Member, p *Promotion) Decision {
 		proven = nil
 	}
 	next := clone(l)
-	next.Phase, next.SteadyEpoch, next.Switchover = model.Steady, l.Epoch, nil
+	next.Phase = model.Steady
+	next.SteadyEpoch = l.Epoch
+	next.Switchover = nil
 	next.Serving = l.Serving || l.ColdStart == "" // a new cluster that has merely restarted still waits for its standbys
 	next.Rule = model.SyncRule{Primary: primary.Incarnation, Standbys: proven, Acks: acks, Version: nextVersion(&l)}
 	next.NextRule, next.Joint = nil, nil

@@ -30,7 +30,9 @@ func (w *World) observe(h int) ha.Observation {
 	if up := d.runtimeConfig.upstream; up.set {
 		o.Upstream, o.UpstreamAddress = w.memberName(h, up), w.hosts[up.host].name
 	}
-	o.StandbySignal, o.Archive, o.Acknowledged = p.standbySignal, w.askRepository(h), a.acknowledged
+	o.StandbySignal = p.standbySignal
+	o.Archive = w.askRepository(h)
+	o.Acknowledged = a.acknowledged
 	if p.state == ha.Down {
 		if a.downSince == 0 {
 			a.downSince = w.now

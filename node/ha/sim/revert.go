@@ -94,7 +94,10 @@ func (w *World) revertHosts(hosts []int) bool {
 		w.powerOff(h)
 		w.after(w.longDuration(), evRepair, h, repairPower, 0)
 		if reverts {
-			x.disk, x.pg, x.applied, x.untried = x.snapshot.disk, x.snapshot.pg.clone(), x.snapshot.applied, false
+			x.disk = x.snapshot.disk
+			x.pg = x.snapshot.pg.clone()
+			x.applied = x.snapshot.applied
+			x.untried = false
 			x.raftLog = raftLog{reverted: true, end: x.applied}
 			w.exitPostgres(h, false, true)
 			w.tracef(h, "goes back to %s", x.pg.wal.position(x.pg.wal.end()))
