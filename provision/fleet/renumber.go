@@ -77,8 +77,10 @@ func (in *installer) saveRenumbering() error {
 // finishRenumbering keeps only the routes of the hosts that were not reached.
 func (in *installer) finishRenumbering() error {
 	path := in.installation.file(renumberingFile)
-	if _, err := os.Stat(path); err != nil {
-		return nil //nolint:nilerr // there was none
+	if _, err := os.Stat(path); errors.Is(err, os.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
 	}
 
 	in.renumbering.Unfinished = false
@@ -295,7 +297,8 @@ func hostAt(ctx context.Context, dial dialFunc, address string, ca *pki.CA) stri
 	defer conn.Close()
 
 	// The certificate is verified below, whatever its address and dates.
-	secure := tls.Client(conn, &tls.Config{InsecureSkipVerify: true, MinVersion: tls.VersionTLS13}) //nolint:gosec
+	unverified := &tls.Config{InsecureSkipVerify: true, MinVersion: tls.VersionTLS13} //nolint:gosec // verified below
+	secure := tls.Client(conn, unverified)
 	if secure.HandshakeContext(ctx) != nil {
 		return ""
 	}
