@@ -23,6 +23,8 @@ type options struct {
 	hosts       int
 	steps       bool
 	keep        bool
+
+	repositoryDown bool
 }
 
 func main() {
@@ -44,6 +46,7 @@ func run(ctx context.Context, args []string) error {
 	flags.IntVar(&o.hosts, "hosts", 3, "number of hosts; three are Raft servers and run one instance each")
 	flags.StringVar(&o.binary, "pgctl", "", "pgctl binary to measure (default: build from this tree)")
 	flags.StringVar(&o.dir, "dir", "", "parent directory of the playground (default: the temporary directory)")
+	flags.BoolVar(&o.repositoryDown, "repository-down", false, "take backups, and deny access to them during each fault")
 	flags.BoolVar(&o.steps, "steps", false, "print the events and agent steps during each gap")
 	flags.BoolVar(&o.keep, "keep", false, "keep the playground directory and the daemon logs")
 	if err := flags.Parse(args); err != nil {

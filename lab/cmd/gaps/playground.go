@@ -33,6 +33,7 @@ var writerConfig = writer.Config{
 type playground struct {
 	binary, dir, tempDir string
 	env                  []string
+	repository           string // a directory; empty if the clusters have no backups
 	cluster              string // empty until a cluster is created
 	created              int    // clusters created so far
 	crashed              bool   // a postmaster of the current cluster was killed
@@ -57,6 +58,12 @@ func newPlayground(ctx context.Context, o options) (*playground, error) {
 
 	p := &playground{binary: o.binary, tempDir: tempDir, dir: filepath.Join(tempDir, "playground")}
 	p.env = append(os.Environ(), "PGCTL_DEV_DIR="+p.dir, "PGCTL_CONFIG="+filepath.Join(p.dir, "client.toml"))
+	if o.repositoryDown {
+		p.repository = filepath.Join(tempDir, "repository")
+		if err := errors.Join(os.Mkdir(p.repository, 0o700), p.setRepositoryMode(sharedDirMode)); err != nil {
+			return nil, err
+		}
+	}
 	if p.binary == "" {
 		p.binary = filepath.Join(tempDir, "pgctl")
 		build := exec.CommandContext(ctx, "go", "build", "-o", p.binary, "github.com/pgctl/pgctl/cmd/pgctl")
@@ -70,6 +77,16 @@ func newPlayground(ctx context.Context, o options) (*playground, error) {
 		return nil, errors.Join(err, p.stop(ctx, o.keep))
 	}
 	return p, nil
+}
+
+// sharedDirMode lets the OS user of every cluster create its directory.
+const sharedDirMode = 0o777 | os.ModeSticky
+
+func (p *playground) setRepositoryMode(mode os.FileMode) error {
+	if p.repository == "" {
+		return nil
+	}
+	return os.Chmod(p.repository, mode)
 }
 
 // stop shuts down the playground and, unless keep is set, removes it.
@@ -171,6 +188,9 @@ func (p *playground) createCluster(ctx context.Context) error {
 	p.cluster = fmt.Sprintf("gaps%d", p.created)
 	p.crashed = false
 	manifest := fmt.Sprintf(manifestTemplate, p.cluster, user)
+	if p.repository != "" {
+		manifest += "  pgctl: {backup: {repository: " + p.repository + "}}\n"
+	}
 	return harness.Poll(ctx, waitTimeout, "apply", func(context.Context) error {
 		_, err := p.pgctl(ctx, manifest, "apply", "-f", "-", "--yes", "--timeout", waitTimeout.String())
 		return err

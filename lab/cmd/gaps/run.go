@@ -65,14 +65,14 @@ func (p *playground) runFault(ctx context.Context, f fault) (r result, err error
 
 // injectAndRepair injects f while the writer runs and repairs it once writes resume.
 func (p *playground) injectAndRepair(ctx context.Context, f fault, before topology, client *writer.Writer) error {
-	if err := waitForSteadyWrites(ctx, client); err != nil {
+	if err := errors.Join(p.setRepositoryMode(0), waitForSteadyWrites(ctx, client)); err != nil {
 		return err
 	}
 
 	if err := f.inject(ctx, p, before); err != nil {
 		return err
 	}
-	if err := waitForSteadyWrites(ctx, client); err != nil {
+	if err := errors.Join(waitForSteadyWrites(ctx, client), p.setRepositoryMode(sharedDirMode)); err != nil {
 		return err
 	}
 
