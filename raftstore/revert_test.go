@@ -268,18 +268,24 @@ func TestRevertedMajorityReachesTheSameTerm(t *testing.T) {
 		}
 		g.startAll(servers...)
 	}
-	g.stopAll()
-	g.revert(0, 1, witness)
-	start(0, 1, witness)
-	g.makeChanges()
-	lost := g.stores[witness].State().lastCommand()
+	reachesSameTerm := func() bool {
+		g.stopAll()
+		g.revert(0, 1, witness)
+		start(0, 1, witness)
+		g.makeChanges()
+		lost := g.stores[witness].State().lastCommand()
 
-	g.stopAll()
-	g.revert(0, 1)
-	start(0, 1)
-	g.commit(putCluster("since"))
-	if now, _ := g.stores[0].disk.idAt(lost.Index); now.Term != lost.Term {
-		t.Skipf("an election was repeated: %+v and %+v", now, lost)
+		g.stopAll()
+		g.revert(0, 1)
+		start(0, 1)
+		g.commit(putCluster("since"))
+		now, _ := g.stores[0].disk.idAt(lost.Index)
+		return now.Term == lost.Term
+	}
+	for attempt := 1; !reachesSameTerm(); attempt++ {
+		if attempt == 10 {
+			t.Fatal("an election was repeated in each attempt")
+		}
 	}
 
 	g.start(witness)
