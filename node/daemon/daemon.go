@@ -115,6 +115,7 @@ type daemon struct {
 	events     eventRecorder
 
 	controllers *service.Runtime
+	instances   instance.Deps // without the hooks of features
 
 	// Credentials.
 	identity   *pki.Identity
@@ -217,6 +218,9 @@ func (d *daemon) serve(ctx context.Context) error {
 	case <-d.heartbeats.Superseded():
 		cancel(errRestart) // first, or an agent would start its instance again
 		d.standDown(context.WithoutCancel(ctx))
+	case <-d.heartbeats.Resumed():
+		cancel(errRestart)
+		d.killResumed(context.WithoutCancel(ctx), &wg)
 	case <-d.restart:
 		cancel(errRestart)
 	}

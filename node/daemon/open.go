@@ -121,6 +121,7 @@ func (d *daemon) openNode() {
 	}
 	d.live = &backend.Live{IsServer: cfg.Cluster.Server, Store: d.store, Peers: d.peers, Log: d.log}
 	deps := d.instanceDeps()
+	d.instances = deps
 	d.sampler = d.newSampler(deps)
 	d.parameters = &backend.ParameterValidator{
 		Config:   cfg,

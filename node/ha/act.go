@@ -25,7 +25,7 @@ func Act(v InstanceView) []Step {
 		v.Self.Desired == model.DesiredRemoved && !referenced(l, v.Self.Incarnation):
 		return stopIfRunning(v, PlannedStopTimeout, "instance is marked as stopped or removed")
 	case v.Local.Overtaken:
-		return stopIfRunning(v, FailoverStopTimeout, "a standby is ahead of the primary")
+		return stopIfRunning(v, FailoverStopTimeout, "the primary has gone back in time")
 	case s.DirectoryError != "":
 		return nil
 	case s.Directory == NoDirectory:

@@ -63,7 +63,7 @@ type Local struct {
 	// Acknowledged is a recent record boundary up to which the instance, as the primary, had all acknowledgements that
 	// its commits need. Later WAL may have had them too.
 	Acknowledged model.Position `json:"acknowledged,omitzero"`
-	// Overtaken is set for good once PostgresStatus.Overtaken was seen.
+	// Overtaken is set for good once PostgresStatus.Overtaken was seen, or the primary's host was resumed from a snapshot.
 	Overtaken bool `json:"overtaken,omitempty"`
 	// Restarted is the last model.Instance.Restart that was carried out.
 	Restarted uint64 `json:"restarted,omitempty"`

@@ -235,7 +235,7 @@ func IncarnationLost(v InstanceView, obs Observation, found string) string {
 	case obs.DirectoryError != "":
 		return obs.DirectoryError
 	case obs.Local.Overtaken:
-		return "it went back in time while it was running as the primary: a standby had later WAL"
+		return "it went back in time while it was running as the primary"
 	case obs.Local.SystemID != "" && v.Leadership.SystemID != "" && obs.Local.SystemID != v.Leadership.SystemID:
 		return "system identifier is " + obs.Local.SystemID + " but the cluster's is " + v.Leadership.SystemID
 	case UnfinishedRewind(v.Leadership, obs.Local) != "":

@@ -123,3 +123,18 @@ func TestProbeMatchesApplicationNameWithEpoch(t *testing.T) {
 		}
 	}
 }
+
+// A resumed primary writes no shutdown checkpoint, and the next daemon neither trusts nor starts it.
+func TestResumedPrimaryIsKilledAndDiscarded(t *testing.T) {
+	b := newFixture(t)
+	b.start(false)
+	b.must(b.deps.KillResumed(b.ctx, b.self, b.task.Cluster, true))
+
+	s := b.open()
+	o := s.Observe(b.ctx)
+	data, err := s.pg.ControlData(b.ctx)
+	b.must(err)
+	if o.State != ha.Down || data.Clean() || !o.Local.Cold || ha.IncarnationLost(b.task.View, o, "") == "" {
+		t.Errorf("state %s, shut down cleanly: %t, %+v", o.State, data.Clean(), o.Local)
+	}
+}

@@ -34,6 +34,7 @@ const (
 	kindAnswer    = 3
 	kindClaim     = 4 // asks for a verdict, and is no sign of life; see duplicate.go
 	kindVerdict   = 5 // the payload is one byte
+	kindAccepted  = 6 // answers a replay; the payload is a sequence number; see resumed.go
 )
 
 // token is a random, unique value: a session ID or a challenge.
@@ -141,7 +142,7 @@ func decode(plain []byte, f *frame) error {
 	var hasHost, hasBoot bool
 	f.host, plain, hasHost = cutString(plain)
 	f.boot, plain, hasBoot = cutString(plain)
-	if !hasHost || !hasBoot || f.kind < kindHeartbeat || f.kind > kindVerdict {
+	if !hasHost || !hasBoot || f.kind < kindHeartbeat || f.kind > kindAccepted {
 		return errMalformed
 	}
 

@@ -76,7 +76,7 @@ type Heartbeats struct {
 	reader    sync.WaitGroup
 	closeOnce sync.Once
 
-	duplicateHeard, superseded chan struct{}
+	duplicateHeard, superseded, resumed chan struct{}
 
 	mu        sync.Mutex
 	keys      []sharedKey // the first encrypts outgoing datagrams
@@ -149,6 +149,7 @@ func start(config Config, conn packetConn) (*Heartbeats, error) {
 		done:           make(chan struct{}),
 		duplicateHeard: make(chan struct{}, 1),
 		superseded:     make(chan struct{}, 1),
+		resumed:        make(chan struct{}, 1),
 		byTarget:       map[netip.AddrPort]*lane{},
 		tenures:        map[string]*tenure{},
 	}
@@ -303,7 +304,7 @@ func (h *Heartbeats) write(host string, to netip.AddrPort, f *frame) error {
 	return err
 }
 
-// reply sends a challenge, an answer or a verdict for a datagram of a remote session.
+// reply sends a frame of the given kind in response to a datagram of a remote session.
 func (h *Heartbeats) reply(to netip.AddrPort, sessionID token, kind byte, request *frame, payload []byte) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -46,6 +46,7 @@ type session struct {
 type peerState struct {
 	name              string
 	active, candidate *session
+	ended             []endedSession // the latest first
 }
 
 func (h *Heartbeats) readLoop() {
@@ -114,6 +115,8 @@ func (h *Heartbeats) handle(datagram []byte, from netip.AddrPort) error {
 		h.handleChallenge(f)
 	case f.kind == kindVerdict && len(f.payloads) == 1 && len(f.payloads[0]) == 1:
 		h.handleVerdict(f.lane, verdict(f.payloads[0][0]))
+	case f.kind == kindAccepted && len(f.payloads) == 1:
+		h.handleAccepted(f.payloads[0])
 	case f.kind == kindAnswer && h.config.OnAnswer != nil && len(f.payloads) == 1:
 		last := r.answered[string(f.host)]
 		if f.heartbeat < last.heartbeat || (f.heartbeat == last.heartbeat && f.part <= last.part) {
@@ -154,6 +157,9 @@ func (h *Heartbeats) handleHeartbeat(s *session, f *frame, sequence uint64, from
 		h.receiver.byHost[p.name] = p
 	}
 
+	if h.rejectReplay(p, s, f, sequence, from) {
+		return
+	}
 	if s != p.active {
 		if v := h.judge(p.name, machine{string(f.boot), from.Addr()}); v != verdictFree {
 			h.reply(from, s.id, kindVerdict, f, []byte{byte(v)})
@@ -172,13 +178,10 @@ func (h *Heartbeats) handleHeartbeat(s *session, f *frame, sequence uint64, from
 		h.receiver.bySession[s.id] = s
 		fallthrough
 	case f.token != s.challenge:
-		if sequence > s.sequence {
-			h.reply(from, s.id, kindChallenge, f, s.challenge[:])
-		}
-		return
-	case sequence <= s.sequence:
+		h.reply(from, s.id, kindChallenge, f, s.challenge[:])
 		return
 	case s == p.candidate:
+		p.end(p.active)
 		h.receiver.forget(p.active)
 		p.active = s
 		p.candidate = nil
