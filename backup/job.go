@@ -32,6 +32,7 @@ func Handlers() []process.Handler {
 		handler[repository.Dump](),
 		handler[repository.Expire](),
 		handler[repository.FindEnd](),
+		handler[repository.FindSuccessors](),
 		handler[repository.List](),
 		handler[repository.Mark](),
 		handler[repository.ReadBack](),

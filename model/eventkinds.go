@@ -356,6 +356,8 @@ var (
 		"WAL archiving works again.")
 	EventArchiveRepaired = declareEvent("archive.repaired",
 		"The newest backup can be recovered up to the present again.")
+	EventArchiveSuccessor = declareEvent("archive.successor",
+		"Another installation has restored the cluster, and writes a series of backups beside the cluster's own.")
 	EventArchiveSetAside = declareEvent("archive.set_aside",
 		"WAL and backups that are not in the primary's history were moved into a series of their own.")
 	EventBackupCreated = declareEvent("backup.created",

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io/fs"
 	"path"
+	"time"
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/archive"
@@ -38,6 +39,29 @@ func (f FindEnd) Run(_ context.Context, report func(model.ArchivedWAL)) error {
 		found.HighestTimeline = max(found.HighestTimeline, all.HighestTimeline)
 	}
 	report(found)
+	return nil
+}
+
+// FindSuccessors is the job that reports the UIDs of the other series of a cluster's name with backups since a time.
+type FindSuccessors struct {
+	Location
+	Since time.Time `json:"since"`
+}
+
+// Name implements backup.Job.
+func (FindSuccessors) Name() string { return "find-successors" }
+
+// Run implements backup.Job.
+func (f FindSuccessors) Run(_ context.Context, report func([]string)) error {
+	access, err := readAccess(f.AccessFile)
+	if err != nil {
+		return err
+	}
+
+	own := model.SeriesEntry{Cluster: path.Dir(f.Path)}
+	own.UID = path.Base(f.Path)
+	own.Archived.Time = f.Since
+	report(LaterSeries(access, own))
 	return nil
 }
 

@@ -188,6 +188,39 @@ func (w *watcher) recordForeign(ctx context.Context, found *model.ForeignWAL) er
 	return w.commit(ctx, next, events...)
 }
 
+// reportSuccessors warns once of each series that another installation has begun from this cluster's data, as a test
+// copy does in which the cluster is restored. It blocks nothing, since neither writes into the series of the other.
+func (w *watcher) reportSuccessors(ctx context.Context, backups []model.BaseBackup) {
+	if len(backups) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, minCheckTimeout)
+	defer cancel()
+	job := repository.FindSuccessors{Location: w.location(), Since: backups[0].Finished}
+	uids, _ := backup.Run(ctx, w.pg, control.CheckDir.For(w.repository.Name), job, nil) // the checks report failures
+
+	state := w.Store.State()
+	l, _ := state.Leadership(w.cluster.Name)
+	known := slices.Clone(w.successors)
+	for e := range state.EarlierSeries() {
+		known = append(known, e.UID)
+	}
+	for _, e := range state.History(w.cluster.Name, w.cluster.Team) {
+		known = append(known, e.UID)
+	}
+
+	for _, uid := range uids {
+		if systemIDOf(model.Series{UID: uid}) != l.SystemID || slices.Contains(known, uid) {
+			continue
+		}
+		w.successors = append(w.successors, uid)
+		w.RecordEvent(w.event(model.SeverityWarning, model.EventArchiveSuccessor, fmt.Sprintf(
+			"a copy of %s in another installation was restored, and writes backups to %s/%s/%s; "+
+				"stop it, or give it another repository",
+			w.cluster.Name, w.repository.Spec.Repository.URL, w.cluster.Name, uid)))
+	}
+}
+
 func (w *watcher) event(severity model.Severity, kind model.EventKind, message string) model.Event {
 	return model.Event{
 		Severity: severity, Cluster: w.cluster.Name, Instance: w.instance.Name, Host: w.Host, Epoch: w.epoch,

@@ -51,6 +51,8 @@ type checkState struct {
 	suspect   *model.Series // damage that is not recorded yet
 	suspected time.Duration
 
+	successors []string // see reportSuccessors
+
 	setAsideID       string // of the last request that has failed
 	setAsideFailures int
 	setAsideDue      time.Duration
@@ -161,6 +163,7 @@ func (w *watcher) checkAll(ctx context.Context, stored model.Series, through mod
 	found, err := w.check(ctx, request)
 	if err == nil && !request.Light {
 		w.sampleAt = began + maxCheckInterval
+		w.reportSuccessors(ctx, stored.Backups)
 	}
 
 	now := clock.SinceBoot()
