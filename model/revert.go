@@ -22,6 +22,8 @@ type Revert struct {
 	Instances []Copy `json:"instances,omitempty"`
 	// Restarted have restarted with less WAL than Best. Whether they ever had more is unknown.
 	Restarted []Incarnation `json:"restarted,omitempty"`
+	// Absent could not be compared, and may have more WAL than any other copy. They are listed only with an Archive.
+	Absent []Incarnation `json:"absent,omitempty"`
 	// Best is the instance with the most WAL that can be promoted, or else the primary that is serving. It is empty
 	// while positions are missing.
 	Best Incarnation `json:"best,omitempty"`
@@ -59,6 +61,7 @@ func (r *Revert) Equal(o *Revert) bool {
 	}
 	return slices.Equal(r.Instances, o.Instances) &&
 		slices.Equal(r.Restarted, o.Restarted) &&
+		slices.Equal(r.Absent, o.Absent) &&
 		r.Best == o.Best &&
 		slices.Equal(r.Ahead, o.Ahead) &&
 		r.Archive == o.Archive &&

@@ -259,6 +259,71 @@ func TestRevertedHostsRestoreFromRepository(t *testing.T) {
 	waitHealthy(t, s.name, 1)
 }
 
+// The primary's host is away while the others go back. It has commits that were never archived, so no restore may
+// replace its data unasked, and it becomes the primary again when it returns.
+func TestRestoreSparesAbsentInstance(t *testing.T) {
+	rareCase(t, "backup")
+
+	s, repository := newWindowStory(t, "orders", 3)
+	waitHealthy(t, s.name, 2)
+	s.awaitRestorable(s.commitUpTo(10), 1)
+	hosts := []string{"dev-1", "dev-2", "dev-3", "dev-4"}
+	snapshot := snapshotHosts(t, hosts...)
+	waitHealthy(t, s.name, 2)
+	s.writeFuture()
+
+	setMode(t, repository, 0)
+	s.commitUpTo(35)
+	primary, absent := primaryOf(t, s.name)
+	suspendHosts(t, hosts)
+	killHost(t, absent)
+	others := slices.DeleteFunc(hosts, func(host string) bool { return host == absent })
+	snapshot.revert(t, others...)
+	setMode(t, repository, 0o777|os.ModeSticky)
+	startHosts(t, others...)
+
+	wantOutput(t, s.printedStatus("repository-ahead"), "start "+primary+" first")
+	wantOutput(t, mustFail(t, "", "restore", s.name, "--confirm", s.name), primary+" does not answer")
+
+	startHosts(t, absent)
+	eventually(t, "the cluster has a primary", func() (bool, string) {
+		status := readStatus(t, s.name)
+		if len(status.Problems) > 0 && strings.HasPrefix(status.Problems[0].Command, "pgctl failover") {
+			wantOutput(t, mustFail(t, "", "restore", s.name, "--confirm", s.name), "never archived")
+			runPrinted(t, status.Problems[0].Command, "failover orders", "--yes")
+		}
+		return status.Phase == model.Steady && status.Health != api.LevelDown, status.Summary
+	})
+	waitForResult(t, dsn(t, s.name), countNumbers, "35 up to 35")
+}
+
+// A restore in a test copy of the installation begins a series beside the cluster's, which goes on and warns of it.
+func TestCopyBeginsAnotherSeries(t *testing.T) {
+	rareCase(t, "backup")
+
+	s, repository, snapshot := newRevertStory(t)
+	mustRun(t, "restore", s.name, "--confirm", s.name) // these hosts are the copy, until they are reverted
+	s.waitIdle(s.name, 1)
+	series, _ := filepath.Glob(filepath.Join(repository, s.name, "*-*"))
+
+	snapshot.revert(t)
+	hidden := filepath.Join(repository, "hidden")
+	if err := os.Rename(series[0], hidden); err != nil { // or the held cluster would list it as its own
+		t.Fatal(err)
+	}
+	snapshot.revertAndStart(t)
+	runPrinted(t, s.printedStatus("repository-ahead"), "failover orders", "--yes")
+	if err := os.Rename(hidden, series[0]); err != nil {
+		t.Fatal(err)
+	}
+
+	waitForEventKind(t, model.EventArchiveSetAside, "")
+	mustRun(t, "backup", "create", s.name)
+	waitForEventKind(t, model.EventArchiveSuccessor, filepath.Base(series[0]))
+	s.awaitRestorable(s.commitUpTo(15), 1)
+	s.checkClone("15 up to 15")
+}
+
 // The operator wants the old state. Archiving goes on by itself, and the abandoned commits and backup stay restorable.
 func TestAcceptedRevertKeepsLaterBackups(t *testing.T) {
 	rareCase(t, "backup")

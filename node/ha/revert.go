@@ -95,6 +95,12 @@ func findRevert(v View) *model.Revert {
 		rankCopies(&v, r)
 		blocked = v.Leadership.Phase == model.Recruiting && beyondRecruits(&v) != ""
 	}
+	for i := range v.Members {
+		if m := &v.Members[i]; r.Archive.Known() && !v.compared(m) {
+			r.Absent = append(r.Absent, m.Incarnation)
+		}
+	}
+
 	if len(r.Instances) == 0 && len(r.Ahead) == 0 && !r.Archive.Known() && !blocked {
 		return nil
 	}

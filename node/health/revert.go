@@ -142,11 +142,10 @@ func (h *Check) explainRepositoryAhead(p *api.Problem, r *model.Revert) {
 	p.Message = "the repository has later WAL than any instance"
 	p.Reason = fmt.Sprintf("it ends at %s; %s", r.Archive, p.Reason)
 
-	// A restore waits for such an instance, and then replaces its data.
-	if silent := h.silentInstances(); len(silent) > 0 {
-		p.WaitingFor = h.refs(silent...)
+	if len(r.Absent) > 0 {
+		p.WaitingFor = h.refs(r.Absent...)
 		p.Hint = fmt.Sprintf("start %s first, which may have commits that were never archived; "+
-			"only if that is impossible, run %s", h.names(silent), Command("restore", name))
+			"only if that is impossible, run %s", h.names(r.Absent), Command("restore", name, "--old-primary-is-dead"))
 		return
 	}
 

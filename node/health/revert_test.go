@@ -8,7 +8,7 @@ import (
 	"github.com/pgctl/pgctl/node/health/healthtest"
 )
 
-// A silent instance may have more than the repository, and a restore would replace its data when it returns.
+// A silent instance may have more than the repository, so a restore is refused.
 func TestRestoreIsOfferedOnceAllInstancesAnswer(t *testing.T) {
 	v := healthtest.Healthy(3)
 	healthtest.Recruit(&v)
@@ -23,6 +23,7 @@ func TestRestoreIsOfferedOnceAllInstancesAnswer(t *testing.T) {
 	}
 
 	healthtest.StopHeartbeats(&v, 1)
+	v.Leadership.Revert.Absent = []model.Incarnation{healthtest.Incarnation(1)}
 	p = healthtest.Status(t, v).Problems[0]
 	if p.Code != "repository-ahead" || p.Command != "" || !strings.HasPrefix(p.Hint, "start shop-1 first") {
 		t.Errorf("shop-1 is silent: got %+v, want no command", p)

@@ -140,6 +140,7 @@ func planRestore(
 		pending.Origin = newOrigin(target)
 		plan.Summary, err = chooseOwn(state, c, pending.Origin)
 		plan.Summary = "restore " + plan.Summary
+		err = cmp.Or(checkArchiveHasAll(state, c.Name, pending), err)
 	}
 	return pending, plan, err
 }

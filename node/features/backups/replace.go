@@ -86,6 +86,10 @@ func (r *Replacer) begin(ctx context.Context, state *raftstore.State, c *model.C
 		return err
 	}
 
+	if err := checkArchiveHasAll(state, c.Name, c.Status.Restore); err != nil {
+		return r.fail(ctx, state.LastOperation(c.Name, model.OpRestore), c, err)
+	}
+
 	stop := true
 	refusal := ""
 	held := isHeld(state, c.Name) // then there is no primary to wait for

@@ -301,6 +301,33 @@ func isHeld(state *raftstore.State, cluster string) bool {
 	return l.Revert != nil && l.Phase != model.Steady
 }
 
+// checkArchiveHasAll returns CodeRefused if a restore to the latest point would replace an instance that has, or may
+// have, commits beyond the archive. Usually the primary archives them first, even if it is stopped. But after a revert
+// or a restore of the store, another instance may have more, or no primary is known.
+func checkArchiveHasAll(state *raftstore.State, cluster string, pending *model.PendingRestore) error {
+	l, _ := state.Leadership(cluster)
+	inDoubt := isHeld(state, cluster) || l.Phase == model.Unknown
+	if !inDoubt || pending.Origin == nil || pending.Origin.Clone.HasTarget() || pending.OldPrimaryIsDead {
+		return nil
+	}
+
+	const giveUp = "or give up such commits with --old-primary-is-dead"
+	r := l.Revert
+	isAhead := func(c model.Copy) bool { return c.End.Compare(r.Archive) > 0 }
+	if r == nil || !r.Archive.Known() || slices.ContainsFunc(r.Ahead, isAhead) {
+		return model.Errorf(model.CodeRefused, "an instance of %s may have commits that were never archived", cluster).
+			WithHint("see pgctl status %s for how to continue from it; choose a target; %s", cluster, giveUp)
+	}
+
+	for i := range state.Instances(cluster) {
+		if slices.Contains(r.Absent, i.Incarnation) {
+			return model.Errorf(model.CodeRefused, "%s does not answer, and may have commits that were never archived",
+				i.Name).WithHint("start %s, %s", i.Host, giveUp)
+		}
+	}
+	return nil
+}
+
 // awaitRediscovery waits a moment for the store to list what a held cluster has in its repositories.
 func awaitRediscovery(ctx context.Context, store server.Store, cluster string) {
 	ctx, cancel := context.WithTimeout(ctx, rediscoveryPatience)
