@@ -120,11 +120,29 @@ func onForgottenTimeline(v *InstanceView) bool {
 }
 
 // mayHoldLostCommits reports whether a standby has abandoned WAL of which nobody can tell whether it was acknowledged,
-// because the former primary was absent too.
+// because the former primary was absent too, or because the store may have forgotten that its timeline was served.
 func mayHoldLostCommits(v *InstanceView) bool {
+	if onUnsettledTimeline(v) {
+		return true
+	}
+
 	a, found := abandonedWAL(v)
 	former, _ := v.Leadership.Record(a.end.Timeline)
 	return found && a.by.Mode == model.Quorum && a.by.Comparison.FormerEnd == 0 && former.Primary != v.Self.Incarnation
+}
+
+// onUnsettledTimeline reports whether a standby is on a timeline that never became steady as far as the store knows,
+// and that an election among restarted hosts has left behind. The store may have gone back with those hosts.
+func onUnsettledTimeline(v *InstanceView) bool {
+	l, s := &v.Leadership, &v.Postgres
+	own, _ := l.Record(s.Timeline)
+	if s.State != Running || s.Primary || v.Local.RewindEpoch != 0 || own.State == model.TimelineSteady {
+		return false
+	}
+	return len(l.History) > 0 && s.Timeline > l.History[0].Timeline &&
+		slices.ContainsFunc(l.History, func(r model.TimelineRecord) bool {
+			return r.Comparison != nil && r.State == model.TimelineSteady && r.Timeline > s.Timeline
+		})
 }
 
 // recordMissing corrects the record of the timeline that lacks the commits which a member has returned with.

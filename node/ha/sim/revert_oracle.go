@@ -134,7 +134,7 @@ func (w *World) checkOperatorNeeded(r *model.Revert) {
 		current[w.hosts[h].pg.incarnation] = w.intact(h) && !w.reverts.hosts[h] && !w.hosts[h].disk.local.Cold
 	}
 	if l.Phase == model.Recruiting && l.Mode == model.Quorum && !l.Paused && w.Permanent == NoPermanentFault &&
-		w.NoFailover == 0 && ha.HasQuorum(ha.ElectionRule(l), current) {
+		w.NoFailover == 0 && l.Switchover == nil && ha.HasQuorum(ha.ElectionRule(l), current) {
 		w.violate("T3: a quorum has kept running, but the cluster waits for an operator: %+v", *r)
 	}
 }
