@@ -5638,6 +5638,7 @@ components:
       properties:
         instances: {type: array, items: {$ref: '#/components/schemas/Copy'}, description: '`instances` have less WAL than they are known to have had. They count towards no quorum.'}
         restarted: {type: array, items: {type: string}, description: '`restarted` have restarted with less WAL than `best`. Whether they ever had more is unknown.'}
+        absent: {type: array, items: {type: string}, description: '`absent` could not be compared, and may have more WAL than any other copy. They are listed only with an `archive`.'}
         best: {type: string, description: '`best` is the instance with the most WAL that can be promoted, or else the primary that is serving. It is empty while positions are missing.'}
         ahead: {type: array, items: {$ref: '#/components/schemas/Copy'}, description: '`ahead` have WAL that `best` lacks, and that may hold acknowledged commits.'}
         archive: {$ref: '#/components/schemas/Position', description: '`archive` is the end of WAL that only a repository has, or unknown if there is none.'}
