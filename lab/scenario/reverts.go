@@ -286,7 +286,15 @@ func (r *revertRound) startHosts(ctx context.Context) error {
 		}
 	}
 
+	late := r.plan.late
 	command, err := r.restoreService(ctx)
+	if late && errors.Is(err, errAwaitsInstance) {
+		late = false
+		if err := r.start(ctx, r.seats[r.plan.order[len(early)]]); err != nil {
+			return err
+		}
+		command, err = r.restoreService(ctx)
+	}
 	if err != nil {
 		return fmt.Errorf("T3: %w", err)
 	}
@@ -294,7 +302,7 @@ func (r *revertRound) startHosts(ctx context.Context) error {
 		return fmt.Errorf("T3: two instances kept running, but service returned only after %s", command)
 	}
 
-	if r.plan.late {
+	if late {
 		if err := r.waitForWrites(ctx); err != nil {
 			return err
 		}

@@ -186,7 +186,7 @@ func (r *run) restoreService(ctx context.Context) (command string, err error) {
 			return err
 		}
 
-		if first := firstCommand(status); first != advice {
+		if first := nextStep(status); first != advice {
 			advice = first
 			since = time.Now()
 		}
@@ -200,10 +200,27 @@ func (r *run) restoreService(ctx context.Context) (command string, err error) {
 		return "", err
 	}
 
+	if command == startInstance {
+		return "", errAwaitsInstance
+	}
 	if err := r.runAdvice(ctx, command); err != nil {
 		return command, err
 	}
 	return command, harness.Poll(ctx, waitTimeout, "service after "+command, r.commitAsNewClient)
+}
+
+// startInstance is the nextStep while no restore is offered, because an absent instance may have more than the archive.
+const startInstance = "start the absent instance"
+
+var errAwaitsInstance = errors.New("the status asks to " + startInstance)
+
+func nextStep(status api.ClusterStatus) string {
+	if len(status.Problems) > 0 {
+		if p := status.Problems[0]; p.Code == "repository-ahead" && len(p.WaitingFor) > 0 {
+			return startInstance
+		}
+	}
+	return firstCommand(status)
 }
 
 func firstCommand(status api.ClusterStatus) string {
