@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"syscall"
 
 	"github.com/jackc/pgx/v5"
@@ -30,7 +32,7 @@ func (i *Instance) Promote(ctx context.Context, to model.Timeline) error {
 	}
 
 	if !recovering {
-		return i.checkTimeline(at, to)
+		return i.finishPromotion(at, to)
 	}
 	if at >= to {
 		return model.Errorf(model.CodeConflict, "%s is already on timeline %d and cannot be promoted to timeline %d",
@@ -63,7 +65,65 @@ func (i *Instance) Promote(ctx context.Context, to model.Timeline) error {
 	if err != nil {
 		return fmt.Errorf("promote %s: %w", i.Name, err)
 	}
-	return i.checkTimeline(at, to)
+	return i.finishPromotion(at, to)
+}
+
+func (i *Instance) finishPromotion(at, to model.Timeline) error {
+	if err := i.checkTimeline(at, to); err != nil {
+		return err
+	}
+	if err := i.keepForkSegment(to); err != nil { // the standbys that are up to date do not need it
+		i.Log.Warn("failed to keep the last segment of the previous timeline", "instance", i.Name, "error", err)
+	}
+	return nil
+}
+
+// keepForkSegment lets a standby catch up that has missed two promotions within one segment. A WAL sender reads the end
+// of a timeline from the file of the next one, which the second promotion has renamed if WAL is archived. See
+// findings/walsender-needs-renamed-segment.sh.
+func (i *Instance) keepForkSegment(timeline model.Timeline) error {
+	history, err := i.History(timeline)
+	if err != nil || len(history) < 2 {
+		return err
+	}
+
+	dir := filepath.Join(i.PGData(), "pg_wal")
+	size := i.SegmentSize(dir)
+	parent := history.Parent()
+	if size == 0 || history[len(history)-2].End/model.LSN(size) != parent.End/model.LSN(size) {
+		return nil
+	}
+	name := wal.SegmentName(parent.Timeline, parent.End, size)
+	segment := filepath.Join(dir, name)
+	partial := filepath.Join(dir, wal.PartialName(name))
+	if i.Files().Exists(segment) || !i.Files().Exists(partial) {
+		return nil
+	}
+
+	// Without the mark, a checkpoint would archive it as a whole segment. A link would be recycled twice.
+	if _, err := i.write(filepath.Join(dir, "archive_status", name+".done"), nil); err != nil {
+		return err
+	}
+	temporary := filepath.Join(dir, "xlogtemp.pgctl") // crash recovery removes files with this prefix
+	if err := i.copyFile(partial, temporary); err != nil {
+		return err
+	}
+	return i.Files().Rename(temporary, segment)
+}
+
+func (i *Instance) copyFile(from, to string) error {
+	source, err := i.Files().Open(from)
+	if err != nil {
+		return err
+	}
+	defer source.Close()
+
+	target, err := i.Files().OpenFile(to, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(target, source)
+	return errors.Join(err, target.Sync(), target.Close())
 }
 
 // signalPromote requests promotion as pg_promote does, but without needing a session.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/internal/testport"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
@@ -49,6 +50,28 @@ func TestReplication(t *testing.T) {
 			testRewindKilled(t, a, b)
 		})
 	}
+}
+
+func TestStandbyMissesTwoPromotionsInOneSegment(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, pgtest.Versions(t)[0])
+	a := c.node(1)
+	a.conf.Archive = true
+	c.startPrimary(a)
+	b := c.standby(2, a, 1)
+	_, err := b.Stop(c.ctx, time.Minute)
+	b.must(err)
+	a.must(a.sql(c.ctx, "create table public.missed ()"))
+
+	for timeline := model.Timeline(2); timeline <= 3; timeline++ {
+		a.must(a.KillAll(c.ctx))
+		a.must(a.Files().WriteFile(filepath.Join(a.PGData(), "standby.signal"), nil, durable.Options{}))
+		a.start()
+		a.must(a.Promote(c.ctx, timeline))
+	}
+
+	b.start()
+	b.until("replay timeline 3", func(o control.Observation) bool { return o.Timeline == 3 })
 }
 
 // testDropActiveSlot drops the slot of a standby that is still streaming.

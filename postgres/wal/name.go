@@ -114,6 +114,9 @@ func SegmentSuffix(lsn model.LSN, size int64) string {
 	return fmt.Sprintf("%08X%08X", uint32(lsn>>32), int64(uint32(lsn))/size)
 }
 
+// PartialName returns the name that a promotion gives to the last segment of its parent timeline.
+func PartialName(segment string) string { return segment + ".partial" }
+
 // HistoryName returns the name of the history file of a timeline.
 func HistoryName(t model.Timeline) string { return TimelineName(t) + ".history" }
 
