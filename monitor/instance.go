@@ -14,11 +14,14 @@ import (
 )
 
 const (
-	statisticsInterval     = 5 * time.Second
-	idleStatisticsInterval = time.Minute
-	// activePeriod is how long an instance counts as active after its last work. It spans a whole statisticsInterval,
-	// so that the rates of an idle instance do not include that work.
+	// The times between two readings of the statistics: while someone watches, while clients work, and otherwise.
+	statisticsInterval       = 5 * time.Second
+	activeStatisticsInterval = 15 * time.Second
+	idleStatisticsInterval   = time.Minute
+	// activePeriod is how long an instance counts as active after its last work, and as watched after a request.
 	activePeriod = 2*statisticsInterval + Interval
+	// stoppedFindInterval is the time between two looks for the postmaster of an instance that is meant to be stopped.
+	stoppedFindInterval = time.Minute
 	// sustainedWork is the number of consecutive samples with background work that make an instance active.
 	sustainedWork = 3
 	maxBackoff    = 8 * time.Second
@@ -57,6 +60,8 @@ type instance struct {
 	failures     int
 	retryAt      time.Time
 	statisticsAt time.Time
+	ratesSince   time.Time // the reading before it
+	foundAt      time.Time // of the last look for the postmaster
 	statementsAt time.Time // when pg_stat_statements was last read
 	sizedAt      time.Time
 	sizingTook   time.Duration
@@ -66,6 +71,8 @@ type instance struct {
 
 	logins        Logins
 	loginsChanged bool // the processes may differ from logins
+
+	postgresUsed bool // a client has worked in database postgres since statisticsAt
 
 	activeAt    time.Time
 	workStreak  int
@@ -77,6 +84,10 @@ type instance struct {
 
 func (i *instance) isActive(now time.Time) bool { return now.Sub(i.activeAt) < activePeriod }
 
+func (i *instance) isWatched(now time.Time) bool {
+	return now.Sub(time.UnixMilli(i.watchedAt.Load())) < activePeriod
+}
+
 // scan reads /proc and starts a query if one is needed.
 func (i *instance) scan(ctx context.Context, now time.Time, interval time.Duration) {
 	if result, ok := i.query.poll(); ok {
@@ -86,22 +97,24 @@ func (i *instance) scan(ctx context.Context, now time.Time, interval time.Durati
 		i.checkClocks(now)
 	}
 
-	thorough := i.isActive(now) || now.Sub(time.UnixMilli(i.watchedAt.Load())) < activePeriod
+	watched := i.isWatched(now)
 	age := now.Add(Interval / 2).Sub(i.statisticsAt) // ticks are not exactly one Interval apart
-	statements := thorough || i.activeAt.After(i.statementsAt)
+	statements := watched || i.isActive(now) || i.activeAt.After(i.statementsAt)
 	statistics := age > idleStatisticsInterval ||
-		(thorough && age > statisticsInterval) ||
+		(watched && age > statisticsInterval) ||
+		(i.activeAt.After(i.ratesSince) && age > activeStatisticsInterval) || // until the rates are without that work
 		(statements && !sameMinute(now, i.statisticsAt)) // so that they count for the minute in which they ran
 	request := queryRequest{
 		at:         now,
-		find:       i.postmaster == nil,
+		find:       i.postmaster == nil && (!i.Stopped || watched || now.Sub(i.foundAt) >= stoppedFindInterval),
 		statistics: statistics,
 		statements: statements,
-		sql:        !now.Before(i.retryAt),
+		postgres:   i.postgresUsed,
+		sql:        !now.Before(i.retryAt) && i.postmaster != nil,
 	}
 
 	for _, p := range i.processes {
-		if !p.sample(i.proc, interval, thorough || (request.statistics && request.sql)) {
+		if !p.sample(i.proc, interval, watched || (request.statistics && request.sql)) {
 			i.forget(p, now)
 		} else if p.numbers[colUserCPU] != missing { // not the first sample of an old process
 			i.totals.CPU += p.cpuDelta
@@ -116,21 +129,39 @@ func (i *instance) scan(ctx context.Context, now time.Time, interval time.Durati
 	if i.query.running() {
 		return
 	}
+	i.listProcesses(&request, watched)
+	if request.find {
+		i.foundAt = now
+	}
+
+	if request.find || len(request.untyped)+len(request.pids)+len(request.wereIdle) > 0 ||
+		(request.statistics && request.sql) {
+		session := i.session
+		i.query.start(now, func() queryResult { return session.run(ctx, request) })
+	}
+}
+
+// listProcesses adds the processes to request whose description may be out of date.
+func (i *instance) listProcesses(request *queryRequest, watched bool) {
 	for pid, p := range i.processes {
+		wasIdle := p.client && p.texts[colState] == "idle"
 		// Should the CPU clock not show a short run, a session would keep its query or transaction until it runs again.
-		recheck := request.statistics && p.client && p.texts[colState] != "idle"
-		if (p.stale || recheck) && request.sql {
+		recheck := request.statistics && p.client && (!wasIdle || p.onlyTitleRead)
+		switch {
+		case !request.sql || (!p.stale && !recheck):
+		case wasIdle && !watched && !request.statistics:
+			request.wereIdle = append(request.wereIdle, pid)
+			p.stale = false
+			p.onlyTitleRead = true
+		default:
 			request.pids = append(request.pids, pid)
 			p.stale = false
+			p.onlyTitleRead = false
 		}
+
 		if p.texts[colType] == "" && p.cpuDelta != 0 {
 			request.untyped = append(request.untyped, pid)
 		}
-	}
-
-	if request.find || len(request.untyped)+len(request.pids) > 0 || (request.statistics && request.sql) {
-		session := i.session
-		i.query.start(now, func() queryResult { return session.run(ctx, request) })
 	}
 }
 
@@ -145,6 +176,7 @@ func (i *instance) checkClocks(now time.Time) {
 		working = working || p.working
 		if p.working && p.client {
 			i.activeAt = now
+			i.postgresUsed = i.postgresUsed || p.texts[colDatabase] == "postgres"
 		}
 	}
 
@@ -236,11 +268,13 @@ func (i *instance) merge(r queryResult, now time.Time) {
 	if r.statistics != nil {
 		i.header.Statistics = &r.statistics.Statistics
 		i.header.MaxConnections = r.statistics.MaxConnections
-		i.totals.Commits = &r.statistics.TotalCommits
-		i.totals.Rollbacks = &r.statistics.TotalRollbacks
+		i.totals.Commits = add(i.totals.Commits, r.statistics.newCommits)
+		i.totals.Rollbacks = add(i.totals.Rollbacks, r.statistics.newRollbacks)
 		i.totals.WAL = r.statistics.Position
 		i.totals.Turnover = r.statistics.Turnover
+		i.ratesSince = i.statisticsAt
 		i.statisticsAt = now
+		i.postgresUsed = false
 		if r.statistics.growth != nil {
 			i.growth = r.statistics.growth
 			i.statementsAt = r.statistics.at
@@ -250,6 +284,14 @@ func (i *instance) merge(r queryResult, now time.Time) {
 	if r.sql {
 		i.mergeActivity(r, now)
 	}
+}
+
+// add returns a new counter, since the old one, which may be nil, has been published.
+func add(counter *int64, growth int64) *int64 {
+	if counter != nil {
+		growth += *counter
+	}
+	return &growth
 }
 
 // mergeActivity applies the rows of pg_stat_activity, or the failure to read them.
@@ -273,6 +315,7 @@ func (i *instance) mergeActivity(r queryResult, now time.Time) {
 			i.loginsChanged = i.loginsChanged || p.login() != before
 			if p.client && (p.published == nil || p.row != *p.published) {
 				i.activeAt = now
+				i.postgresUsed = i.postgresUsed || p.texts[colDatabase] == "postgres"
 			}
 		}
 	}

@@ -34,6 +34,8 @@ type process struct {
 	settling  bool                // working in the interval before
 	counters  [colWrite + 1]int64 // cumulative values of the rate columns at the last read
 
+	onlyTitleRead bool // it has run since SQL was asked about it, but its title still said idle
+
 	cpu       time.Duration // at the last sample
 	cpuDelta  time.Duration // in the last interval
 	cpuAtRead time.Duration
@@ -88,7 +90,9 @@ func (p *process) sample(proc *procReader, interval time.Duration, thorough bool
 // isWaitingForWork reports whether the process was last seen in its main loop, or is not known to SQL at all.
 func (p *process) isWaitingForWork() bool {
 	wait := p.texts[colWaitType]
-	return wait == "Activity" || wait == "Client" || wait == "Extension" || p.texts[colType] == "logger"
+	pausesCheckpoint := wait == "Timeout" && p.texts[colType] == "checkpointer"
+	inMainLoop := wait == "Activity" || wait == "Client" || wait == "Extension"
+	return inMainLoop || pausesCheckpoint || p.texts[colType] == "logger"
 }
 
 func (p *process) read(proc *procReader, interval time.Duration) bool {
@@ -127,6 +131,13 @@ func (p *process) read(proc *procReader, interval time.Duration) bool {
 	p.counters = counters
 	p.cpuAtRead = p.cpu
 	return true
+}
+
+// showsIdle reports whether the title of a session says that it is idle, outside of a transaction. It can block like
+// processType.
+func showsIdle(pid int) bool {
+	title, _ := userfs.Own.ReadFilePrefix("/proc/"+strconv.Itoa(pid)+"/cmdline", 4<<10) // empty if the process has exited
+	return strings.HasSuffix(strings.TrimRight(string(title), "\x00 "), " idle")
 }
 
 // processType returns the type in the title of a process, or "" for a backend that is still connecting. It is for

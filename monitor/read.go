@@ -41,7 +41,8 @@ type Totals struct {
 	// CPU, Read and Written cover the processes that the sampler has seen since it started.
 	CPU           time.Duration
 	Read, Written int64 // bytes
-	// These are PostgreSQL's own, and nil if unknown. WAL is the position that was written or replayed.
+	// These are nil if unknown. The transactions are those of clients since the sampler started. WAL is the position that
+	// was written or replayed.
 	Commits, Rollbacks, WAL *int64
 
 	ClientCPU time.Duration // the part of CPU that the backends of applications have used

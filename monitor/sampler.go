@@ -34,9 +34,10 @@ const (
 	// that it cannot keep the daemon from restarting.
 	stopWait = 500 * time.Millisecond
 
-	minSizeInterval  = 15 * time.Second
-	maxSizeInterval  = 5 * time.Minute
-	idleSizeInterval = time.Hour
+	minSizeInterval       = 15 * time.Second
+	unwatchedSizeInterval = time.Minute // the least
+	maxSizeInterval       = 5 * time.Minute
+	idleSizeInterval      = time.Hour
 )
 
 // A Target is an instance to sample.
@@ -47,6 +48,13 @@ type Target struct {
 	ClusterID model.ClusterID
 	// Incarnation changes with the data directory.
 	Incarnation model.Incarnation
+	Stopped     bool // it is meant to be
+}
+
+// isSame reports whether t and other have the same data and history.
+func (t Target) isSame(other Target) bool {
+	t.Stopped = other.Stopped
+	return t == other
 }
 
 // Options configures a [Sampler].
@@ -233,7 +241,8 @@ func (l *loop) updateTargets() {
 		l.targets = targets
 		l.instances = make(map[string]*instance, len(targets))
 		for _, target := range targets {
-			if i := old[target.Name]; i != nil && i.Target == target {
+			if i := old[target.Name]; i != nil && i.isSame(target) {
+				i.Target = target
 				l.instances[target.Name] = i
 				delete(old, target.Name)
 				continue
@@ -279,7 +288,11 @@ func (l *loop) measureSizes(ctx context.Context, now time.Time) {
 	var next *instance
 	for _, i := range l.instances {
 		age := now.Sub(i.sizedAt)
-		due := age > idleSizeInterval || (age > sizeIntervalAfter(i.sizingTook) && i.activeAt.After(i.sizedAt))
+		interval := sizeIntervalAfter(i.sizingTook)
+		if !i.isWatched(now) {
+			interval = max(interval, unwatchedSizeInterval)
+		}
+		due := age > idleSizeInterval || (age > interval && i.activeAt.After(i.sizedAt))
 		if due && i.header.Directories[0].Path != "" && (next == nil || i.sizedAt.Before(next.sizedAt)) {
 			next = i
 		}

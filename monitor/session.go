@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -34,9 +35,11 @@ type queryRequest struct {
 	find       bool  // only look for the postmaster
 	sql        bool  // SQL is allowed; false while backing off
 	pids       []int // processes to look up in SQL
+	wereIdle   []int // sessions to look up unless their titles still say idle
 	untyped    []int // processes whose titles to read if SQL does not describe them
 	statistics bool
 	statements bool // include top statements in the statistics
+	postgres   bool // clients have used database postgres since the last statistics
 }
 
 type queryResult struct {
@@ -62,6 +65,7 @@ func (s *session) run(ctx context.Context, request queryRequest) queryResult {
 		return result
 	}
 
+	request.pids = append(request.pids, slices.DeleteFunc(request.wereIdle, showsIdle)...)
 	result.sql = request.sql && (request.statistics || len(request.pids) > 0)
 	if result.sql {
 		ctx, cancel := context.WithTimeout(ctx, queryTimeout)

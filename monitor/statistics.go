@@ -15,16 +15,33 @@ import (
 type statistics struct {
 	pgview.Statistics
 	MaxConnections int    `json:"maxConnections"`
-	TotalCommits   int64  `json:"totalCommits"`
-	TotalRollbacks int64  `json:"totalRollbacks"`
 	Turnover       int64  `json:"turnover"`
 	XIDAge         int64  `json:"xidAge"`
 	MultiXactAge   int64  `json:"multiXactAge"`
 	Position       *int64 `json:"position"` // end of the WAL that was written or replayed
 
+	// pgctl's own queries run in database postgres, so its transactions are kept apart from those of the others.
+	Postgres transactions `json:"postgres"`
+	Others   transactions `json:"others"`
+
+	newCommits, newRollbacks int64 // of clients, since the previous statistics
+
 	at     time.Time         // has a monotonic reading, unlike Time
 	growth []statementGrowth // nil unless pg_stat_statements was read
 }
+
+// transactions has the counters of some databases.
+type transactions struct {
+	Commits   int64 `json:"commits"`
+	Rollbacks int64 `json:"rollbacks"`
+	Rows      int64 `json:"rows"` // inserted, updated or deleted
+}
+
+// transactionsSQL is an aggregate over pg_database that returns a transactions.
+const transactionsSQL = `json_build_object(
+	'commits', sum(pg_stat_get_db_xact_commit(oid)), 'rollbacks', sum(pg_stat_get_db_xact_rollback(oid)),
+	'rows', sum(pg_stat_get_db_tuples_inserted(oid) + pg_stat_get_db_tuples_updated(oid)
+		+ pg_stat_get_db_tuples_deleted(oid)))`
 
 // TurnoverSQL is an aggregate over pg_database. It estimates the blocks that have entered shared buffers since the
 // statistics were reset: the misses, and a new block for every 64 inserted rows.
@@ -42,7 +59,9 @@ select json_build_object(
 	'position', lsn - '0/0',
 	'replayLagBytes', case when pg_is_in_recovery() and pg_last_wal_receive_lsn() is not null
 		then greatest(pg_last_wal_receive_lsn() - lsn, 0) end,
-	'totalCommits', d.commits, 'totalRollbacks', d.rollbacks, 'turnover', d.turnover,
+	'postgres', (select ` + transactionsSQL + ` from pg_database where datname = 'postgres'),
+	'others', (select ` + transactionsSQL + ` from pg_database where datname <> 'postgres' and datconnlimit <> -2),
+	'turnover', d.turnover,
 	'xidAge', d.xid_age, 'multiXactAge', d.mxid_age,
 	'replication', (select json_agg(json_build_object(
 			'name', a.application_name, 'state', w.state, 'syncState', w.sync_state,
@@ -57,7 +76,7 @@ select json_build_object(
 			'pid', pid, 'database', datname, 'relationId', relid::bigint, 'phase', phase,
 			'blocksTotal', heap_blks_total, 'blocksScanned', heap_blks_scanned) order by pid)
 		from pg_stat_progress_vacuum))
-from wal, (select sum(pg_stat_get_db_xact_commit(oid)) commits, sum(pg_stat_get_db_xact_rollback(oid)) rollbacks,
+from wal, (select
 	max(age(datfrozenxid))::bigint xid_age, max(mxid_age(datminmxid))::bigint mxid_age, ` + TurnoverSQL + ` turnover
 	from pg_database where datconnlimit <> -2) d`
 
@@ -85,8 +104,11 @@ func (s *session) queryStatistics(ctx context.Context, request queryRequest) (*s
 
 	if previous := s.previous; previous != nil {
 		elapsed := current.at.Sub(previous.at)
-		current.Commits = rate(current.TotalCommits-previous.TotalCommits, elapsed)
-		current.Rollbacks = rate(current.TotalRollbacks-previous.TotalRollbacks, elapsed)
+		commits, rollbacks := current.clientTransactions(previous, request.postgres)
+		current.Commits = rate(commits, elapsed)
+		current.Rollbacks = rate(rollbacks, elapsed)
+		current.newCommits = max(commits, 0)
+		current.newRollbacks = max(rollbacks, 0)
 		if current.Position != nil && previous.Position != nil {
 			if wal := rate(*current.Position-*previous.Position, elapsed); wal != nil {
 				current.WAL = new(int64(*wal))
@@ -102,6 +124,18 @@ func (s *session) queryStatistics(ctx context.Context, request queryRequest) (*s
 	}
 	current.Statements = s.statements.top
 	return current, nil
+}
+
+// clientTransactions returns the growth since previous, which is negative after a reset. Database postgres counts only
+// if a client was seen to use it, or its rows have changed.
+func (s *statistics) clientTransactions(previous *statistics, postgresUsed bool) (commits, rollbacks int64) {
+	commits = s.Others.Commits - previous.Others.Commits
+	rollbacks = s.Others.Rollbacks - previous.Others.Rollbacks
+	if postgresUsed || s.Postgres.Rows != previous.Postgres.Rows {
+		commits += s.Postgres.Commits - previous.Postgres.Commits
+		rollbacks += s.Postgres.Rollbacks - previous.Postgres.Rollbacks
+	}
+	return commits, rollbacks
 }
 
 // rate returns growth per second, or nil if the counter was reset.

@@ -61,6 +61,7 @@ func sampledInstances(state *raftstore.State, host string) (targets []monitor.Ta
 			ClusterID:   cluster.ID,
 			Team:        cluster.Team,
 			Incarnation: i.Incarnation,
+			Stopped:     i.Desired == model.DesiredStopped,
 		})
 	}
 	return targets

@@ -98,7 +98,7 @@ func addStatistics(b *batch, o monitor.Overview, l labels) {
 	b.gauge("instance_info", "Always 1.", 1, l.with("role", p.Role).with("version", p.Version))
 	b.gauge("instance_start_timestamp_seconds", "Start of the postmaster.", float64(p.StartTime.Unix()), l)
 	for result, n := range map[string]*int64{"commit": o.Commits, "rollback": o.Rollbacks} {
-		b.optional("instance_transactions_total", "Transactions in all databases.", n, l.with("result", result))
+		b.optional("instance_transactions_total", "Transactions of clients.", n, l.with("result", result))
 	}
 	b.optional("instance_wal_bytes_total", "WAL position: written on a primary, replayed on a standby.", o.WAL, l)
 	b.optional("instance_replay_lag_bytes", "WAL that a standby has received but not replayed.", p.ReplayLagBytes, l)
