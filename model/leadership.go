@@ -4,6 +4,7 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -26,9 +27,10 @@ func (i Incarnation) MemberName(e Epoch) string {
 // Slot returns the name of the physical replication slot that the other instances keep for the incarnation.
 func (i Incarnation) Slot() string { return "pgctl_" + string(i) }
 
-var memberPattern = regexp.MustCompile(`^pgctl\.([a-z0-9]{8})@([0-9]{1,19})$`)
+var memberPattern = regexp.MustCompile(`^pgctl\.(?:.+\.)?([a-z0-9]{8})@([0-9]{1,19})$`)
 
-// ParseMemberName is the inverse of MemberName. The result is false for any other application_name.
+// ParseMemberName is the inverse of MemberName, with or without a label. The result is false for any other
+// application_name.
 func ParseMemberName(name string) (Incarnation, Epoch, bool) {
 	m := memberPattern.FindStringSubmatch(name)
 	if m == nil {
@@ -36,6 +38,32 @@ func ParseMemberName(name string) (Incarnation, Epoch, bool) {
 	}
 	e, err := strconv.ParseUint(m[2], 10, 64)
 	return Incarnation(m[1]), Epoch(e), err == nil
+}
+
+// maxLabel keeps a member name with any epoch within the 63 bytes of an application_name.
+const maxLabel = 63 - len("pgctl..INCARNAT@") - 19
+
+// LabelMemberName returns the form of a MemberName that PostgreSQL gets, so that people and their tools recognize the
+// standby: "pgctl.INSTANCE.INCARNATION@EPOCH". A long instance name loses the end of its cluster's name. The protocol
+// ignores the label. Any other name, and any name for an empty instance, is returned unchanged.
+func LabelMemberName(name, instance string) string {
+	if _, _, isMember := ParseMemberName(name); !isMember || instance == "" {
+		return name
+	}
+	if excess := len(instance) - maxLabel; excess > 0 {
+		base, _ := SplitInstanceName(instance)
+		instance = base[:max(len(base)-excess, 0)] + instance[len(base):]
+	}
+	return "pgctl." + instance + strings.TrimPrefix(UnlabelMemberName(name), "pgctl")
+}
+
+// UnlabelMemberName is the inverse of LabelMemberName.
+func UnlabelMemberName(name string) string {
+	m := memberPattern.FindStringSubmatch(name)
+	if m == nil {
+		return name
+	}
+	return "pgctl." + m[1] + "@" + m[2]
 }
 
 // Epoch numbers the attempts to establish a primary, like a term in Raft. A new epoch is committed to the

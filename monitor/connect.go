@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/pgctl/pgctl/postgres/control"
+	pgsession "github.com/pgctl/pgctl/postgres/session"
 )
 
 // connect opens a superuser session for reading statistics, with short timeouts. The caller must close it.
@@ -14,13 +15,7 @@ import (
 // The statistics views mix text from databases with different encodings, so the session neither converts nor validates
 // text: results may be invalid UTF-8. pgx then refuses its simple protocol, so queries must select another mode.
 func connect(ctx context.Context, pg *control.Handle) (*pgx.Conn, error) {
-	settings := map[string]string{
-		"plan_cache_mode": "force_generic_plan",
-		// A statement per second would flood a log that is meant for the application's.
-		"log_statement":              "none",
-		"log_duration":               "off",
-		"log_min_duration_statement": "-1",
-	}
+	settings := map[string]string{"plan_cache_mode": "force_generic_plan", "work_mem": pgsession.StatisticsMemory}
 	conn, err := pg.OpenBackend(ctx, "pgctl-monitor", "postgres", settings) // a WAL sender has only the simple protocol
 	if err != nil {
 		return nil, err

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/pgctl/pgctl/model"
@@ -45,6 +46,8 @@ type agent struct {
 	encoder     reportEncoder   // owned by Node.sendHeartbeat
 	requests    chan chan error // holds a request for an immediate Reconcile, which receives the result
 
+	clusterChanged atomic.Bool // in the store, since the pace was last decided
+
 	// Owned by the loop goroutine.
 	op              *operation
 	resting         bool                // the last iteration found the instance idle, with no step to run
@@ -73,10 +76,14 @@ type agent struct {
 	inconsistent    bool // rewound but not yet consistent; the primary may remove required WAL
 	fetch           upstreamFetch
 	comparedIn      model.Epoch // see ha.InstanceView.ComparedIn
+	paceTracker     ha.PaceTracker
 
 	mu          sync.Mutex // guards the fields below
 	report      ha.Report
 	observed    Observation
+	pace        ha.Pace
+	publishedAt time.Duration // of report
+	refresh     chan struct{} // see serveRefresh; nil unless a request waits for the next observation
 	port        portState
 	announcedAt time.Duration // when the report last triggered an immediate heartbeat
 	healthyAt   time.Duration // last successful health check
@@ -224,13 +231,10 @@ func (a *agent) run(ctx context.Context) {
 
 	for {
 		a.liveness.checkIn()
+		refresh := a.takeRefresh()
 		delay := a.spreadPoll(a.iterate(ctx))
-		if a.expectsWakeup() {
-			delay = ha.HeartbeatInterval
-		} else if delay >= ha.TickInterval {
-			delay = a.node.untilNext(delay)
-		}
-		if !sleep(ctx, delay, a.wake) {
+		a.node.announceRefresh(refresh)
+		if !a.awaitIteration(ctx, delay) {
 			break
 		}
 	}
@@ -251,6 +255,7 @@ func (a *agent) watchStore(ctx context.Context) {
 	for ctx.Err() == nil {
 		if a.node.Store.Wait(ctx, a.self.Cluster, index) == nil {
 			index = a.node.Store.State().Index()
+			a.clusterChanged.Store(true)
 			notify(a.wake)
 			notify(a.wakeFence)
 		}
@@ -295,6 +300,7 @@ func (a *agent) iterate(ctx context.Context) time.Duration {
 
 	steps := act(view, &cluster)
 	queued := a.queueStep(view, observed, steps)
+	a.updatePace(&view, &observed, hadStep || stepEnded || len(steps) > 0)
 	a.publish(view, observed, queued)
 
 	task := Task{
@@ -302,6 +308,7 @@ func (a *agent) iterate(ctx context.Context) time.Duration {
 		Cluster:     cluster,
 		Hosts:       hosts,
 		LeaseExpiry: a.node.leaseExpiry(a.self.Cluster, leadership.Epoch),
+		Unchanged:   observed.Unchanged,
 		Idle:        observed.Idle,
 		Notify:      func() { notify(a.wake) },
 	}
@@ -309,7 +316,7 @@ func (a *agent) iterate(ctx context.Context) time.Duration {
 		a.cancelSuperseded(nil)
 		a.maybeReconcile(task)
 		a.waiting = !hadStep
-		a.resting = !hadStep && a.atRest(view)
+		a.resting = !hadStep && (a.pace == ha.Calm || a.atRest(view))
 		if stepEnded && awaitsEndOfWAL(&view.Postgres) {
 			notify(a.wake)
 		}
@@ -479,6 +486,7 @@ func (a *agent) maybeReconcile(task Task) {
 	select {
 	case result = <-a.requests:
 		task.Requested = true
+		task.Unchanged = false
 		task.Idle = false
 	default:
 	}

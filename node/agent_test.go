@@ -53,6 +53,7 @@ func (f *fakeManager) Reconcile(context.Context, Task) error {
 }
 
 func (f *fakeManager) ObserveWaiting(ctx context.Context) Observation     { return f.Observe(ctx) }
+func (*fakeManager) ShowsSign(bool) bool                                  { return true }
 func (f *fakeManager) ObserveIdle(ctx context.Context) Observation        { return f.Observe(ctx) }
 func (f *fakeManager) CheckHealth(context.Context, bool) error            { return nil }
 func (f *fakeManager) ProbePrimary(context.Context, string, int) ha.Probe { return ha.Probe{} }

@@ -174,7 +174,7 @@ func (i *fixture) heartbeat(at int, r ha.Report) heartbeatReply {
 	if r.State == "" {
 		r.State = ha.Running
 	}
-	data, err := new(reportEncoder).encode(r, true)
+	data, err := new(reportEncoder).encode(r, reportSource{}, true)
 	if err != nil {
 		i.t.Fatal(err)
 	}

@@ -74,20 +74,25 @@ func (n *Node) sendHeartbeat() int {
 	n.mu.Lock()
 	payloads := make([][]byte, 0, len(n.agents)+1)
 	for _, a := range n.agents {
-		report := a.currentReport(now, storeAge)
-		if data, err := a.encoder.encode(report, complete); err == nil {
-			payloads = append(payloads, data)
+		payload, writing, err := a.heartbeatPayload(now, storeAge, complete)
+		if err == nil {
+			payloads = append(payloads, payload)
 		}
-		if report.Writing {
+		if writing {
 			notify(n.wakeKeepalive)
 		}
 	}
+	refreshed := n.refreshed
+	n.refreshed = nil
 	n.mu.Unlock()
 
 	if len(payloads) == 0 {
 		payloads = append(payloads, []byte("{}")) // a host without instances sends heartbeats too
 	}
 	n.send(now, payloads)
+	for _, sent := range refreshed {
+		close(sent)
+	}
 	return len(payloads)
 }
 

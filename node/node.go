@@ -98,6 +98,9 @@ type Executor interface {
 	// ObserveWaiting is Observe for an instance that waits for others, and has had no step since its last observation.
 	// It may reuse PostgreSQL's previous answer for up to 1.4 s, unless the operating system shows a change.
 	ObserveWaiting(ctx context.Context) Observation
+	// ShowsSign reports whether the operating system shows a change since the last observation that must be noticed at
+	// once. New WAL counts only if wal is set. It runs no SQL.
+	ShowsSign(wal bool) bool
 	// Do executes one step. It must be idempotent.
 	Do(ctx context.Context, task Task) error
 	// Reconcile applies everything unrelated to failover: configuration, slots, roles and databases.
@@ -151,7 +154,8 @@ type Task struct {
 	Hosts       map[string]model.Host // hosts of the cluster's instances, by name
 	LeaseExpiry model.Instant         // end of the primary's lease; zero if it has none
 	Requested   bool                  // a user asked for this reconciliation, so it should postpone nothing
-	Idle        bool                  // no catalog or setting has changed lately, so periodic SQL checks can be skipped
+	Unchanged   bool                  // no evidence calls for an audit; see ha.Observation.Unchanged
+	Idle        bool                  // and no WAL was written either
 	Notify      func()                // makes the agent observe and report before the step ends; may be nil
 }
 
@@ -225,6 +229,7 @@ type Node struct {
 	voterChange voters.Change   // current or awaited change; Raft leader only
 	diskFault   model.DiskFault // of data_dir
 	raftFault   model.DiskFault // of the Raft log, if that has a disk of its own
+	refreshed   []chan struct{} // closed after the next heartbeat; see serveRefresh
 	startedAt   time.Duration
 	awakeSince  time.Duration // start of the daemon or end of the host's last pause
 }

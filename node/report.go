@@ -49,6 +49,7 @@ func (a *agent) publish(v ha.InstanceView, observed Observation, queued string) 
 		a.announcedAt = now
 	}
 	a.report = report
+	a.publishedAt = now
 	a.observed = observed
 	if observed.State != ha.Starting {
 		a.ranAsPrimary = observed.Primary
@@ -107,7 +108,22 @@ func (a *agent) idleFor() time.Duration {
 func (a *agent) currentReport(now, storeAge time.Duration) ha.Report {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	return a.reportAt(now, storeAge)
+}
 
+// heartbeatPayload returns the encoded currentReport, and whether that is Writing. Only Node.sendHeartbeat may call it.
+func (a *agent) heartbeatPayload(now, storeAge time.Duration, complete bool) (_ []byte, writing bool, _ error) {
+	a.mu.Lock()
+	r := a.reportAt(now, storeAge)
+	source := reportSource{publishedAt: a.publishedAt, portError: r.PortError, writing: r.Writing, probe: r.Probe}
+	a.mu.Unlock()
+
+	payload, err := a.encoder.encode(r, source, complete)
+	return payload, r.Writing, err
+}
+
+// reportAt needs mu.
+func (a *agent) reportAt(now, storeAge time.Duration) ha.Report {
 	r := a.report
 	r.HealthCheckAge = now - a.healthyAt
 	r.FailsafeAge = now - a.failsafe.approvedAt
@@ -116,7 +132,7 @@ func (a *agent) currentReport(now, storeAge time.Duration) ha.Report {
 	r.PortError = a.port.failure
 	if r.Primary {
 		r.UnackedFor = now - a.ackedAt
-		r.Writing = r.Open && now-a.progressAt <= ha.ContactTimeout
+		r.Writing = r.Open && a.pace.IsWriting(now-a.progressAt)
 	}
 	if a.probe != nil && now-a.probedAt < ha.ConfirmedHangTimeout {
 		p := *a.probe

@@ -33,35 +33,51 @@ func agesOf(r *ha.Report) [ageCount]*time.Duration {
 
 // reportEncoder encodes the successive reports of one instance. The zero value is ready to use.
 type reportEncoder struct {
+	source  reportSource // of content
 	content []byte
 	version uint64
 	sent    int // heartbeats with this version
 }
 
+// reportSource is what a report was made of, apart from its ages. The zero value is unknown.
+type reportSource struct {
+	publishedAt time.Duration
+	portError   string
+	writing     bool
+	probe       *ha.Probe // a new one each time, because it has an age of its own
+}
+
 // encode returns the payload for r. It includes the content if that is new or complete is set.
-func (e *reportEncoder) encode(r ha.Report, complete bool) ([]byte, error) {
+func (e *reportEncoder) encode(r ha.Report, source reportSource, complete bool) ([]byte, error) {
 	var ages []byte
 	for _, age := range agesOf(&r) {
 		ages = binary.AppendVarint(ages, int64(*age))
 		*age = 0
 	}
 
-	content, err := json.Marshal(&r)
-	if err != nil {
-		return nil, err
-	}
-	if !bytes.Equal(content, e.content) {
-		e.content = content
-		e.version = rand.Uint64()
-		e.sent = 0
+	if source != e.source || source.publishedAt == 0 {
+		if err := e.update(r); err != nil {
+			return nil, err
+		}
+		e.source = source
 	}
 
 	payload := append(binary.BigEndian.AppendUint64([]byte{compactReport}, e.version), ages...)
 	e.sent++
 	if complete || e.sent <= contentRepeats {
-		payload = append(payload, content...)
+		payload = append(payload, e.content...)
 	}
 	return payload, nil
+}
+
+func (e *reportEncoder) update(r ha.Report) error {
+	content, err := json.Marshal(&r)
+	if err == nil && !bytes.Equal(content, e.content) {
+		e.content = content
+		e.version = rand.Uint64()
+		e.sent = 0
+	}
+	return err
 }
 
 // reportDecoder decodes the payloads of one host. It keeps the latest version of each instance's report.

@@ -19,7 +19,7 @@ func TestUnchangedReportsShrink(t *testing.T) {
 		r.UnackedFor = time.Duration(-n)
 		r.StoreAge = time.Duration(n) * time.Millisecond
 		r.Progress = uint64(n / (2 * contentRepeats))
-		payload, err := e.encode(r, false)
+		payload, err := e.encode(r, reportSource{}, false)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -77,7 +77,7 @@ func TestServerAsksForMissedReport(t *testing.T) {
 }
 
 func FuzzReportDecoder(f *testing.F) {
-	payload, _ := new(reportEncoder).encode(ha.Report{Instance: "shop-0"}, false)
+	payload, _ := new(reportEncoder).encode(ha.Report{Instance: "shop-0"}, reportSource{}, false)
 	f.Add(payload)
 	f.Add(payload[:13])
 	f.Add([]byte(`{"instance":"shop-0"}`))

@@ -23,6 +23,7 @@ func (n *Node) Methods() map[string]peer.Method {
 		"probe":         peer.Handle(peer.AnyHost, n.serveProbe),
 		"failsafe":      peer.Handle(peer.AnyHost, n.serveFailsafe),
 		"reconcile":     peer.Handle(peer.ServersOnly, n.serveReconcile),
+		"refresh":       peer.Handle(peer.AnyHost, n.serveRefresh),
 		"probe-port":    peer.Handle(peer.ServersOnly, n.serveProbePort),
 		"checkpoint":    n.actionMethod(ha.Checkpoint),
 		"reload":        n.actionMethod(ha.Reload),

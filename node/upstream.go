@@ -46,7 +46,7 @@ func (a *agent) fetchUpstream(v *ha.InstanceView, hosts map[string]model.Host) {
 	}
 
 	switch {
-	case !needed && !a.cascadeBypassed && !a.inconsistent:
+	case !needed && !a.cascadeBypassed && !a.inconsistent, v.Self.Desired == model.DesiredStopped:
 	case a.fetch.result != nil:
 		select {
 		case upstream := <-a.fetch.result:

@@ -1,12 +1,14 @@
 package e2e
 
 import (
+	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
-	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -21,22 +23,29 @@ func TestFailoverQueryBudget(t *testing.T) {
 		attempts  = 3 // an audit, which comes every few seconds, can fall into a failover
 	)
 
-	apply(t, withParameters(manifest(name, 3), harness.QueryLogParameters))
+	apply(t, manifest(name, 3))
 	for range attempts {
 		waitHealthy(t, name, 2)
 		_, host := primaryOf(t, name)
+		var backends []string
+		for _, standby := range standbysOf(t, name) {
+			conn := connectAsAgent(t, name, standby.Name)
+			backends = append(backends, textOf(t, conn,
+				"select min(pid)::text from pg_stat_activity where application_name = 'pgctl-agent'"))
+		}
+
+		before := countWaits(t, backends)
 		fault := time.Now()
 		killHost(t, host)
-		from := timeOfEvent(t, name, model.EventPrimaryFailed, fault)
-		to := timeOfEvent(t, name, model.EventPrimarySteady, fault)
+		timeOfEvent(t, name, model.EventPrimarySteady, fault)
 
-		count := harness.CountQueries(wholeLogs(t), "app", from, to)
-		allowed := budget + int(perSecond*to.Sub(from).Seconds())
-		t.Logf("%+v in %s; %d queries are allowed", count, to.Sub(from), allowed)
-		if count.Queries == 0 {
-			t.Fatal("the logs show no query")
+		queries := countWaits(t, backends) - before
+		allowed := budget + int(perSecond*time.Since(fault).Seconds())
+		t.Logf("%d queries in %s; %d are allowed", queries, time.Since(fault), allowed)
+		if queries == 0 {
+			t.Fatal("the agents have sent no query")
 		}
-		if count.Queries <= allowed {
+		if queries <= allowed {
 			return
 		}
 
@@ -44,6 +53,21 @@ func TestFailoverQueryBudget(t *testing.T) {
 		waitForHosts(t)
 	}
 	t.Error("every failover has exceeded the budget")
+}
+
+// countWaits returns how often the backends with the given PIDs have gone to sleep, as each does after a query.
+func countWaits(t *testing.T, pids []string) (waits int) {
+	t.Helper()
+	for _, pid := range pids {
+		status, err := os.ReadFile("/proc/" + pid + "/status")
+		_, count, _ := strings.Cut(string(status), "\nvoluntary_ctxt_switches:")
+		var n int
+		if _, scanErr := fmt.Sscan(count, &n); scanErr != nil {
+			t.Fatalf("backend %s: %v", pid, errors.Join(err, scanErr))
+		}
+		waits += n
+	}
+	return waits
 }
 
 // timeOfEvent waits for the first event of a kind after a time.

@@ -54,12 +54,6 @@ const prometheusAddress = "127.0.0.1:19090"
 type prometheus struct{ t *testing.T }
 
 func startPrometheus(t *testing.T) *prometheus {
-	program, err := harness.Prometheus()
-	if err != nil {
-		t.Run("prometheus", func(t *testing.T) { t.Skip("requires Prometheus; run scripts/install-prometheus") })
-		return nil
-	}
-	dir := t.TempDir()
 	rules, _ := filepath.Abs("../../packaging/prometheus-rules.yaml")
 	config := fmt.Sprintf(`global: {scrape_interval: 1s, evaluation_interval: 1s}
 rule_files: [%q]
@@ -70,6 +64,16 @@ scrape_configs:
     tls_config: {ca_file: %q}
     static_configs: [{targets: ["127.0.0.1:7432", "127.0.0.2:7432", "127.0.0.3:7432", "127.0.0.4:7432"]}]
 `, rules, createToken(t, "prometheus", "--role", "viewer"), filepath.Join(testbed.dir, "ca.pem"))
+	return runPrometheus(t, config)
+}
+
+func runPrometheus(t *testing.T, config string) *prometheus {
+	program, err := harness.Prometheus()
+	if err != nil {
+		t.Run("prometheus", func(t *testing.T) { t.Skip("requires Prometheus; run scripts/install-prometheus") })
+		return nil
+	}
+	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "prometheus.yml"), []byte(config), 0o600); err != nil {
 		t.Fatal(err)
 	}

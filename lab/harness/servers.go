@@ -33,6 +33,11 @@ func Prometheus() (string, error) { return unpacked("prometheus", "prometheus") 
 // Alertmanager is like Prometheus for prometheus-alertmanager, and fails in the same way.
 func Alertmanager() (string, error) { return unpacked("alertmanager", "prometheus-alertmanager") }
 
+// PostgresExporter is like Prometheus for prometheus-postgres-exporter, and fails in the same way.
+func PostgresExporter() (string, error) {
+	return unpacked("postgres-exporter", "prometheus-postgres-exporter")
+}
+
 func unpacked(name, program string) (string, error) {
 	userCache, _ := os.UserCacheDir() // empty without a home directory
 	for _, dir := range []string{"/var/cache/pgctl-test", filepath.Join(userCache, "pgctl")} {

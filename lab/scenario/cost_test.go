@@ -25,7 +25,7 @@ const (
 
 // TestFailoverCost is the benchmark behind make bench NAME=cost. For this build and the one in PGCTL_LAB_BASELINE, it
 // prints what a failover costs if a host has one primary or a third of PGCTL_LAB_CLUSTERS (default 30), in ROUNDS runs
-// (default 3), and what those clusters cost while idle and while active.
+// (default 3), and what those clusters cost while idle, active and deleted.
 func TestFailoverCost(t *testing.T) {
 	if os.Getenv("PGCTL_LAB") != "cost" {
 		t.Skip("a benchmark; run make bench NAME=cost")
@@ -38,24 +38,17 @@ func TestFailoverCost(t *testing.T) {
 			o.create(clusterNames(1))
 			o.measureFailovers(costRun{})
 		})
-		t.Run(build+" queries", func(t *testing.T) {
-			o := startBuild(t, build)
-			manifest := fmt.Sprintf(overloadManifest, clusterNames(1)[0])
-			manifest = strings.Replace(manifest, "parameters: {", "parameters: {"+harness.QueryLogParameters+", ", 1)
-			o.pgctl(manifest, "apply", "-f", "-")
-			o.measureFailovers(costRun{logged: true}, costRun{logged: true, writing: true})
-		})
 		t.Run(build+" many", func(t *testing.T) {
 			o := startBuild(t, build)
 			o.create(clusterNames(o.number("PGCTL_LAB_CLUSTERS", fleetSize)))
-			o.measureIdle()
 			o.measureFailovers(costRun{writing: true})
 		})
-		t.Run(build+" active", func(t *testing.T) {
+		t.Run(build+" watching", func(t *testing.T) {
 			o := startBuild(t, build)
 			o.create(clusterNames(o.number("PGCTL_LAB_CLUSTERS", fleetSize)))
-			o.must(harness.Sleep(o.Context(), idleSettleTime))
+			o.measureIdle()
 			o.measureActive()
+			o.measureStopped()
 		})
 	}
 }
@@ -63,7 +56,6 @@ func TestFailoverCost(t *testing.T) {
 // costRun is a way to measure a failover.
 type costRun struct {
 	writing bool // each cluster has a client, whose backends count toward the CPU time
-	logged  bool // queries are counted in the log, which distorts the CPU time
 }
 
 // startBuild starts hosts with the "current" or the "baseline" build. The current command line drives both.
@@ -131,11 +123,6 @@ func (o *overload) measureFailover(lost hosts.Host, run costRun) {
 
 	during := describeCPU(cpuAtFault, cpuWhenOpen, len(clusters))
 	after := describeCPU(cpuWhenOpen, o.cpuTime(survivors), len(clusters))
-	if run.logged {
-		logs := o.readLogs(o.instanceDirs(survivors, clusters[0].Name))
-		during = fmt.Sprintf("%+v", harness.CountQueries(logs, "app", fault, opened))
-		after = fmt.Sprintf("%+v", harness.CountQueries(logs, "app", opened, opened.Add(aftermath)))
-	}
 
 	clients := "no client"
 	var gap time.Duration
@@ -173,16 +160,6 @@ func (o *overload) awaitOpen(dirs []string) {
 	for !slices.ContainsFunc(dirs, isOpen) {
 		o.must(harness.Sleep(o.Context(), 5*time.Millisecond))
 	}
-}
-
-func (o *overload) readLogs(dirs []string) string {
-	var logs []byte
-	for _, dir := range dirs {
-		text, err := os.ReadFile(dir + "/log/postgresql.log")
-		o.must(err)
-		logs = append(logs, text...)
-	}
-	return string(logs)
 }
 
 type cpuTimes struct{ daemons, postgres time.Duration }

@@ -117,13 +117,54 @@ func (o *overload) measureIdle() {
 	o.measureUse("idle")
 }
 
-// measureActive logs what the hosts use while each cluster commits a few rows. pgctl then watches it as closely as a
-// busy one.
+// measureActive logs what the hosts use while each cluster commits a few rows.
 func (o *overload) measureActive() {
 	for cluster := range o.awaitHealthy() {
 		defer o.startWriter(cluster, writer.Config{Interval: 500 * time.Millisecond}).Stop()
 	}
+	o.must(harness.Sleep(o.Context(), idleMeasureTime)) // the writers have created their tables
+
+	before := o.ownWork()
+	began := time.Now()
 	o.measureUse("active")
+	after := o.ownWork()
+	o.Logf("active, in %.0f s: pgctl's sessions and all short-lived backends %d ms; %d transactions in database postgres",
+		time.Since(began).Seconds(), after.cpuMs-before.cpuMs, after.transactions-before.transactions)
+}
+
+// measureStopped deletes all clusters, which keeps their instances stopped, and logs what the hosts then use.
+func (o *overload) measureStopped() {
+	for cluster := range o.awaitHealthy() {
+		o.pgctl("", "delete", cluster, "--confirm", cluster)
+	}
+	o.must(harness.Sleep(o.Context(), idleMeasureTime))
+	o.measureUse("stopped")
+}
+
+// ownWorkScript prints the CPU time of pgctl's sessions and of the backends that have exited, in clock ticks, and the
+// transactions in database postgres, which only pgctl uses.
+const ownWorkScript = `cd /var/lib/pgctl/instances
+	for file in */????????/pgdata/postmaster.pid; do
+		pid=$(sed -n 1p $file)
+		awk '{print $16 + $17, 0}' /proc/$pid/stat
+		psql -XAtF' ' -h "$(sed -n 5p $file)" -p "$(sed -n 4p $file)" -U pgctl app -c "
+			select sum(split_part(s, ' ', 14)::int + split_part(s, ' ', 15)::int),
+				(select xact_commit + xact_rollback from pg_stat_database where datname = 'postgres')
+			from pg_stat_activity, pg_read_file('/proc/' || pid || '/stat', 0, 999, true) s where usename = 'pgctl'"
+	done | awk '{ticks += $1; transactions += $2} END {print ticks, transactions}'`
+
+// work is what PostgreSQL has done for pgctl.
+type work struct{ cpuMs, transactions int64 }
+
+func (o *overload) ownWork() (sum work) {
+	for _, h := range o.lab.Hosts() {
+		var ticks, transactions int64
+		_, err := fmt.Sscan(o.shell(h, ownWorkScript), &ticks, &transactions)
+		o.must(err)
+		sum.cpuMs += 10 * ticks
+		sum.transactions += transactions
+	}
+	return sum
 }
 
 // measureUse logs what all hosts together use in each of three periods of idleMeasureTime.

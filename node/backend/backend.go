@@ -43,6 +43,8 @@ type Deps struct {
 	Features   feature.Feature // all of them, joined
 	Live       Heartbeats
 	Parameters *ParameterValidator
+	// Refresh is node.Node.Refresh. It may be nil.
+	Refresh func(ctx context.Context, cluster string, skip func(host string) bool)
 }
 
 // Routes returns the core routes and those of d.Features. It uses nothing else in d until a request is served.

@@ -150,12 +150,14 @@ func (l *Live) observed(cluster string) []api.LiveStatus {
 	leadership, _ := state.Leadership(cluster)
 	var reports []node.InstanceReport
 	var primaryLSN, workingLSN model.LSN
+	var senders []ha.WALSender
 	following := leadership.Phase == model.Following
 	for i := range state.Instances(cluster) {
 		if r, ok := l.Observer.Report(i.Host, i.Name); ok && r.Report.Incarnation == i.Incarnation {
 			reports = append(reports, r)
 			if i.Incarnation == leadership.Primary && r.Report.Primary {
 				primaryLSN = r.Report.End.LSN
+				senders = r.Report.Senders
 				if r.Age <= ha.StandbyTimeout {
 					workingLSN = primaryLSN
 				}
@@ -168,7 +170,7 @@ func (l *Live) observed(cluster string) []api.LiveStatus {
 	var all []api.LiveStatus
 	c, _ := state.Cluster(cluster)
 	for _, r := range reports {
-		live := liveStatus(r, primaryLSN)
+		live := liveStatus(r, primaryLSN-sentSinceReport(&r.Report, senders, primaryLSN))
 		if following && live.State == api.StateRunning && !live.Streaming {
 			live.Activity = r.Report.Detail // the lag behind a repository
 		}
@@ -185,6 +187,17 @@ func (l *Live) observed(cluster string) []api.LiveStatus {
 		all = append(all, live)
 	}
 	return all
+}
+
+// sentSinceReport returns how much WAL a standby has flushed since its report, as far as the senders of the primary
+// show that. Calm instances report at different moments, and what was written in between is no lag.
+func sentSinceReport(r *ha.Report, senders []ha.WALSender, primaryLSN model.LSN) model.LSN {
+	for _, s := range senders {
+		if flushed := min(s.Flushed, primaryLSN); s.Incarnation == r.Incarnation && flushed > r.End.LSN && r.Upstream != "" {
+			return flushed - r.End.LSN
+		}
+	}
+	return 0
 }
 
 // liveStatus converts a report to its API form. primaryLSN is the end of the primary's WAL, or 0 if unknown.

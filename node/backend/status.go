@@ -1,6 +1,7 @@
 package backend
 
 import (
+	"context"
 	"iter"
 	"net/http"
 	"net/url"
@@ -160,8 +161,21 @@ func (h *handlers) getStatus(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	h.refresh(r.Context(), c.Name)
 	m := view.Meta
 	return server.WriteJSON(w, m, api.StatusResponse{Meta: m, ClusterStatus: h.reporter().ClusterStatus(view.State, c)})
+}
+
+// refresh brings the heartbeat data of one cluster up to date. It waits for no host that is silent.
+func (h *handlers) refresh(ctx context.Context, cluster string) {
+	if h.Refresh == nil {
+		return
+	}
+	hosts := h.Live.Hosts()
+	h.Refresh(ctx, cluster, func(host string) bool {
+		status, heard := hosts[host]
+		return !heard || status.Age > ha.ContactTimeout
+	})
 }
 
 func (h *handlers) installationStatus(state *raftstore.State) *api.InstallationStatus {

@@ -253,6 +253,8 @@ func (s *simulated) Observe(context.Context) node.Observation {
 
 func (s *simulated) ObserveWaiting(ctx context.Context) node.Observation { return s.Observe(ctx) }
 
+func (*simulated) ShowsSign(bool) bool { return false }
+
 func (s *simulated) ObserveIdle(ctx context.Context) node.Observation { return s.Observe(ctx) }
 
 func (*simulated) Do(_ context.Context, task node.Task) error {

@@ -45,6 +45,7 @@ func (d *daemon) httpServers() []*http.Server {
 		Servers:    d.servers,
 		Group:      d.group,
 		Live:       d.live,
+		Refresh:    d.node.Refresh,
 		Identity:   d.identity,
 		Verifier:   d.verifier,
 		Secrets:    d.secrets,

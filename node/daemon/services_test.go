@@ -16,7 +16,7 @@ func TestWhoMayCallPeerMethods(t *testing.T) {
 			"changes.scan", "changes.sessions", "check-ports", "clients.read", "disk-faults",
 			"failsafe", "handover", "host-certificate-root", "index", "instance-certificate", "invite", "keyring",
 			"last-contact", "live", "load.current", "load.read", "logs.read", "named-secret", "passwords",
-			"pause-poolers", "postgres-certificate", "probe", "renew", "serves-writes", "source", "view",
+			"pause-poolers", "postgres-certificate", "probe", "refresh", "renew", "serves-writes", "source", "view",
 			"voter-change",
 		},
 		peer.ServersOnly: {

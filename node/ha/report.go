@@ -31,6 +31,11 @@ type Observation struct {
 	HasJob bool
 	// Idle is true if PostgreSQL has for some time had no WAL to write or replay and has not been reloaded.
 	Idle bool
+	// Unchanged is true if there has for some time been no evidence of a change to settings, roles, databases or
+	// replication, however much WAL was written. Idle implies it.
+	Unchanged bool
+	// SenderStarting is true if any WAL sender is not streaming. It could yet take a member's name.
+	SenderStarting bool
 	// Reused is true if PostgreSQL was not queried. The replies of standbys in Senders are then out of date.
 	Reused bool
 

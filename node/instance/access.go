@@ -23,9 +23,10 @@ type accessKeeper struct {
 	secrets *secretWriter
 	repairs *repairReporter
 
-	checked  roles.Version // when nothing needed repair; used only by Reconcile
-	password string        // at that time
-	rotated  bool          // whether the previous password was no longer tolerated then
+	checked   roles.Version // when nothing needed repair; used only by Reconcile
+	checkedAt time.Duration
+	password  string // at that time
+	rotated   bool   // whether the previous password was no longer tolerated then
 }
 
 // mayRotate reports whether the primary may replace the previous replication password now. All members must have had
@@ -84,7 +85,7 @@ func (k *accessKeeper) Reconcile(ctx context.Context, task node.Task) error {
 	password, _ := k.secrets.known()
 	rotate := k.mayRotate(task)
 	outdated := password != k.password || (rotate && !k.rotated)
-	if task.Idle && k.checked != (roles.Version{}) && !outdated {
+	if task.Unchanged && k.checked != (roles.Version{}) && !outdated && k.now()-k.checkedAt < idleAuditInterval {
 		return nil
 	}
 
@@ -99,6 +100,7 @@ func (k *accessKeeper) Reconcile(ctx context.Context, task node.Task) error {
 		k.log.Warn("failed to check pgctl's own roles; will retry", "error", err)
 	} else if !changed {
 		k.checked = version
+		k.checkedAt = k.now()
 		k.password = password
 		k.rotated = rotate
 	}

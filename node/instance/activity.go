@@ -18,24 +18,26 @@ const (
 	idleAfter = 15 * time.Second
 	// streamingWaitLimit outlasts the detection of a lost primary, in which its standbys have nothing new to tell.
 	streamingWaitLimit = ha.DefaultHostTimeout + ha.HeartbeatInterval
-	// slowQuery is the duration from which a status query, which needs about 1 ms, must have waited for a CPU.
-	slowQuery = 50 * time.Millisecond
+	// unchangedAfter is the time without evidence of a change after which audits become rare. Each has run once by then.
+	unchangedAfter = auditInterval + ha.CalmInterval
 )
 
 // activityTracker queries PostgreSQL's status, but spares an instance in which nothing happens. It is safe for
 // concurrent use.
 type activityTracker struct {
 	env
+	watch *control.Watch
 
 	mu        sync.Mutex
 	last      control.Observation
 	queriedAt time.Duration        // when the query for last began
-	took      time.Duration        // the duration of that query
+	listedAt  time.Duration        // when the last query that has listed the sessions began
 	lastMark  control.ActivityMark // at that time
 	waitUntil time.Duration        // see waitLimit
 	mark      control.ActivityMark
 	markedAt  time.Duration // when mark was first seen
 	changedAt time.Duration // of the last query that found new WAL or settings, or unfinished work
+	alteredAt time.Duration // of the last one that found evidence for the audits; see showsAlteration
 }
 
 // reuse says when the previous answer may stand in for a query. Any sign of activity rules that out.
@@ -67,6 +69,7 @@ func (t *activityTracker) status(ctx context.Context, allowed reuse) (_ control.
 	last := t.last
 	lastMark := t.lastMark
 	waitUntil := t.waitUntil
+	listedAt := t.listedAt
 	t.mu.Unlock()
 
 	now := t.now()
@@ -79,7 +82,8 @@ func (t *activityTracker) status(ctx context.Context, allowed reuse) (_ control.
 		return last, true, nil
 	}
 
-	seen, err := t.pg.Observe(ctx)
+	seen, listed, err := t.query(ctx, &last, allowed == whileIdle && now-listedAt < idleAuditInterval)
+	t.watch.Note(&seen)
 
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -90,16 +94,62 @@ func (t *activityTracker) status(ctx context.Context, allowed reuse) (_ control.
 	if unfinished || changed {
 		t.changedAt = now
 	}
+	if showsAlteration(&last, &seen) {
+		t.alteredAt = now
+	}
+	if listed {
+		t.listedAt = now
+	}
 
 	t.last = seen
 	t.queriedAt = now
-	t.took = t.now() - now
 	t.lastMark = mark
 	t.waitUntil = now + waitLimit(&last, &seen)
 	if err != nil {
 		t.last = control.Observation{}
 	}
 	return seen, false, err
+}
+
+// query asks PostgreSQL. If brief is set, it lists the sessions only if the positions alone leave a doubt.
+func (t *activityTracker) query(
+	ctx context.Context, last *control.Observation, brief bool,
+) (seen control.Observation, listed bool, err error) {
+	if brief {
+		if seen, ok := t.pg.Advance(ctx, last); ok {
+			return seen, false, nil
+		}
+	}
+	seen, err = t.pg.Observe(ctx)
+	return seen, true, err
+}
+
+// showsAlteration reports whether seen has evidence that the subject of an audit has changed since last. WAL is none.
+func showsAlteration(last, seen *control.Observation) bool {
+	restarted := seen.State != control.Running || seen.PID != last.PID || seen.InRecovery != last.InRecovery
+	configured := seen.ConfigLoadTime != last.ConfigLoadTime || seen.CatalogWrites != last.CatalogWrites ||
+		!seen.HasSameFiles(last)
+	reconnected := seen.Timeline != last.Timeline || len(seen.Senders) != len(last.Senders) ||
+		(seen.Receiver == nil) != (last.Receiver == nil)
+	replayStands := seen.InRecovery && (seen.Paused || (seen.Replay == last.Replay && seen.Replay < last.End.LSN))
+	return restarted || configured || reconnected || replayStands
+}
+
+// showsSign implements node.Executor.ShowsSign.
+func (t *activityTracker) showsSign(wal bool) bool {
+	if t.watch.Changed() {
+		return true
+	}
+	if !wal {
+		return false
+	}
+
+	t.mu.Lock()
+	last := t.last
+	lastMark := t.lastMark
+	t.mu.Unlock()
+	mark, _ := t.pg.ActivityMark(&last)
+	return mark.WALChangedSince(lastMark)
 }
 
 // updateMark records the current mark, and reports whether the last result is still current. Its age is
@@ -132,15 +182,14 @@ func (t *activityTracker) latest() control.Observation {
 func (t *activityTracker) idle() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.last.State == control.Running && t.now()-t.changedAt >= idleAfter
+	return t.last.State == control.Running && t.now()-max(t.changedAt, t.alteredAt) >= idleAfter
 }
 
-// overloaded reports whether the last query was slow. Routine checks should then be rarer, or those of many instances
-// would keep their host saturated.
-func (t *activityTracker) overloaded() bool {
+// unchanged reports whether no query has found evidence for the audits for unchangedAfter.
+func (t *activityTracker) unchanged() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.took >= slowQuery
+	return t.last.State == control.Running && t.now()-t.alteredAt >= unchangedAfter
 }
 
 // configLoadTime returns a value that changes with every reload.

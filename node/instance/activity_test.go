@@ -98,27 +98,12 @@ func TestWaitingRecruitSeesChanges(t *testing.T) {
 	}
 }
 
-func TestSlowQueryMeansOverload(t *testing.T) {
-	b := newFixture(t)
-	var now, step atomic.Int64
-	b.deps.Clock = func() time.Duration { return time.Duration(now.Add(step.Load())) }
-	s := b.start(false)
-
-	for _, duration := range []time.Duration{0, slowQuery, 0} {
-		step.Store(int64(duration))
-		s.Observe(b.ctx)
-		if got := s.observer.activity.overloaded(); got != (duration > 0) {
-			t.Errorf("after a query of %s, overloaded is %v", duration, got)
-		}
-	}
-}
-
-func TestOverloadPostponesOnlyRoutinePasses(t *testing.T) {
+func TestOnlyRoutinePassesArePostponed(t *testing.T) {
 	const now = time.Hour
 	for name, change := range map[string]func(*specReconciler, *node.Task){
 		"routine":         func(*specReconciler, *node.Task) {},
-		"no overload":     func(r *specReconciler, _ *node.Task) { r.activity.took = time.Millisecond },
-		"overdue":         func(r *specReconciler, _ *node.Task) { r.succeededAt = now - overloadedPassInterval },
+		"evidence":        func(_ *specReconciler, task *node.Task) { task.Unchanged = false },
+		"overdue":         func(r *specReconciler, _ *node.Task) { r.succeededAt = now - routinePassInterval },
 		"after a failure": func(r *specReconciler, _ *node.Task) { r.succeededAt = 0 },
 		"changed store":   func(r *specReconciler, _ *node.Task) { r.storeIndex++ },
 		"outdated spec":   func(r *specReconciler, _ *node.Task) { r.pass.outdated = true },
@@ -129,11 +114,10 @@ func TestOverloadPostponesOnlyRoutinePasses(t *testing.T) {
 	} {
 		r := &specReconciler{
 			pass:        &reconcilePass{},
-			activity:    &activityTracker{took: slowQuery},
 			inputIndex:  func(string) uint64 { return 0 },
 			succeededAt: now - time.Second,
 		}
-		task := &node.Task{View: ha.InstanceView{
+		task := &node.Task{Unchanged: true, View: ha.InstanceView{
 			Leadership: model.Leadership{Phase: model.Steady},
 			Postgres:   ha.PostgresStatus{Open: true, Receiver: "member"},
 		}}

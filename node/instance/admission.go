@@ -11,6 +11,7 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/postgres/control"
 )
@@ -18,10 +19,10 @@ import (
 const (
 	// admissionInterval is the least time between two checks. It makes every other observation of a busy instance one.
 	admissionInterval = 500 * time.Millisecond
-	// arrivalsPerLogin is the number of checks that must find new connections before the agent tries a login itself.
-	// Only those count that are at most arrivalGap apart, which the probes of an idle instance are not.
-	arrivalsPerLogin = 5
-	arrivalGap       = 2 * time.Second
+	// arrivalsBeforeLogin is for how long checks must find new connections before the agent tries a login itself. Only
+	// those count that are at most arrivalGap apart, which the probes of an idle instance are not.
+	arrivalsBeforeLogin = ha.CalmInterval - admissionInterval
+	arrivalGap          = ha.CalmInterval + admissionInterval
 )
 
 // admissionMonitor finds out what keeps new clients of a running instance from logging in and committing. It works in
@@ -42,14 +43,15 @@ type admissionMonitor struct {
 	cancel    context.CancelFunc // nil unless a check is running
 
 	// Only the running check uses the rest.
-	mark      control.ActivityMark
-	arrivals  int
-	arrivedAt time.Duration
-	refused   bool // the last login
-	inputs    settingsInputs
-	changedAt time.Duration // of inputs
-	version   string        // see control.Instance.LoginSettingsVersion
-	auditedAt time.Duration
+	mark          control.ActivityMark
+	arrivingSince time.Duration
+	arrivedAt     time.Duration
+	lockedAt      time.Duration // of the last look for a lock
+	refused       bool          // the last login
+	inputs        settingsInputs
+	changedAt     time.Duration // of inputs
+	version       string        // see control.Instance.LoginSettingsVersion
+	auditedAt     time.Duration
 }
 
 // admission is the result of a check.
@@ -135,8 +137,10 @@ func (m *admissionMonitor) check(ctx context.Context, seen *control.Observation,
 		return m.checkSettings(ctx, seen, found)
 	}
 
-	arrived := m.countArrival()
-	if arrived || found.access.Lock.Catalog != "" {
+	// That query reads all sessions and locks. It must have been prepared before a catalog is locked.
+	suspected := m.countArrival() && (!m.activity.unchanged() || m.activity.watch.LoginsWait())
+	if suspected || found.access.Lock.Catalog != "" || m.now()-m.lockedAt >= idleAuditInterval {
+		m.lockedAt = m.now()
 		lock, err := m.pg.CatalogLock(ctx)
 		if err != nil {
 			return err
@@ -147,13 +151,13 @@ func (m *admissionMonitor) check(ctx context.Context, seen *control.Observation,
 		}
 	}
 
-	if m.refused || m.arrivals >= arrivalsPerLogin {
+	if m.refused || m.arrivedAt-m.arrivingSince >= arrivalsBeforeLogin {
 		refusal := m.pg.LoginRefusal(ctx)
 		if m.refused {
 			found.access.ProbeError = shorten(refusal)
 		}
 		m.refused = refusal != ""
-		m.arrivals = 0
+		m.arrivingSince = m.arrivedAt + admissionInterval*2 // the login is an arrival itself
 	}
 	return m.checkSettings(ctx, seen, found)
 }
@@ -167,9 +171,8 @@ func (m *admissionMonitor) countArrival() bool {
 	}
 
 	if m.now()-m.arrivedAt > arrivalGap {
-		m.arrivals = 0
+		m.arrivingSince = m.now()
 	}
-	m.arrivals++
 	m.arrivedAt = m.now()
 	return true
 }
@@ -187,12 +190,12 @@ func (m *admissionMonitor) checkSettings(ctx context.Context, seen *control.Obse
 	interval := idleAuditInterval
 	if found.loginBlocker != "" || found.invalidDatabases != "" {
 		interval = settleTime
-	} else if !m.activity.idle() {
+	} else if !m.activity.unchanged() {
 		interval = auditInterval
 	}
 	due := now-m.auditedAt >= interval
 	unchanged := now-m.changedAt > settleTime // a commit is visible a little after its WAL
-	if !due && (seen.InRecovery || unchanged || m.activity.overloaded()) {
+	if !due && (seen.InRecovery || unchanged || m.activity.unchanged()) {
 		return nil
 	}
 

@@ -40,6 +40,7 @@ func backgroundReconcilers(deps Deps, c *components) []BackgroundReconciler {
 	}
 	credentials := &credentialKeeper{env: c.env, secrets: c.secrets, changeIndex: deps.Changed}
 	return append([]BackgroundReconciler{
+		builtIn("acknowledged-wal", 0, time.Minute, recordAcknowledged(c.state)),
 		builtIn("diverged-wal", 10*time.Second, time.Minute, c.diverged),
 		builtIn("source", time.Second, sourceTimeout, c.observer.source),
 		builtIn("parameter-rollback", 0, 10*time.Second, rollbackReconciler(deps, c)),

@@ -91,7 +91,7 @@ func (k *collationKeeper) Reconcile(ctx context.Context, task node.Task) error {
 	}
 
 	interval := auditInterval
-	if task.Idle && !k.current().Mismatch {
+	if task.Unchanged && !k.current().Mismatch {
 		interval = idleAuditInterval
 	}
 	report, ok := k.compare(ctx, interval)

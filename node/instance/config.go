@@ -308,7 +308,8 @@ func (c *configurator) settings(spec model.ClusterSpec, st *protocolState) (conf
 	if up := rc.Upstream; up != nil && up.Outside != nil {
 		up.Outside.apply(&settings)
 	} else if up != nil {
-		settings.PrimaryConninfo = config.Conninfo(c.pg.Upstream(up.Host, up.Port, up.Name))
+		name := model.LabelMemberName(up.Name, c.self.Name)
+		settings.PrimaryConninfo = config.Conninfo(c.pg.Upstream(up.Host, up.Port, name))
 		settings.PrimarySlot = c.self.Incarnation.Slot()
 	}
 	return settings, nil

@@ -4,15 +4,14 @@ import (
 	"context"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/pgctl/pgctl/internal/panics"
 	"github.com/pgctl/pgctl/postgres/control"
 )
 
-// postmasterCPUPerProbe is the CPU time of the postmaster between two probes, about that of twenty new connections. So
-// a burst of connections is probed at once, and a quiet instance hardly ever.
-const postmasterCPUPerProbe = 20 * time.Millisecond
+// postmasterCPUPerProbe is the CPU time of the postmaster between two probes. So a burst of connections is probed at
+// once, and a quiet instance hardly ever.
+const postmasterCPUPerProbe = control.LoginBurst
 
 // queueMonitor finds out whether new connections wait for the postmaster. It runs no SQL, which is slow at such a time.
 // Only one goroutine may call its methods at a time.

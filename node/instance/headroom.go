@@ -47,6 +47,7 @@ type headroomMonitor struct {
 	previous   model.Shortages // as measured
 	shortages  model.Shortages // as reported
 	usage      usage           // at the last observation of a running PostgreSQL
+	lowest     int             // see control.Headroom.LowestLimit
 	due        bool
 	measuredAt time.Duration
 	memoryAt   time.Duration // of the last look at the memory alone
@@ -60,16 +61,22 @@ type headroomMonitor struct {
 	events     sync.WaitGroup
 }
 
-// usage changes whenever clients may have taken connections or IDs.
+// usage changes whenever clients may have come close to a limit on connections.
 type usage struct {
 	postmaster int
 	primary    bool
 	sessions   int
-	end        model.Position
 }
 
-func usageOf(seen *control.Observation) usage {
-	return usage{postmaster: seen.PID, primary: !seen.InRecovery, sessions: seen.Sessions, end: seen.End}
+// ownSessions bounds the sessions of pgctl, which count toward the limits too.
+const ownSessions = 5
+
+func (m *headroomMonitor) usageOf(seen *control.Observation) usage {
+	u := usage{postmaster: seen.PID, primary: !seen.InRecovery}
+	if 2*(seen.Sessions+ownSessions) >= m.lowest {
+		u.sessions = seen.Sessions
+	}
+	return u
 }
 
 func newHeadroomMonitor(c *components, activity *activityTracker) *headroomMonitor {
@@ -103,7 +110,7 @@ func (m *headroomMonitor) observe(ctx context.Context, obs *node.Observation, se
 	open := seen.State == control.Running && seen.Open
 	m.first.Do(func() {
 		if open { // the first report of a restarted daemon must not call an exhausted instance healthy
-			m.usage = usageOf(seen)
+			m.usage = m.usageOf(seen)
 			_, _ = m.measure(ctx) // it is repeated in the background
 		}
 	})
@@ -139,12 +146,12 @@ func (m *headroomMonitor) observeOpen(seen *control.Observation) {
 		m.due = m.due || process.Memory(seen.PID).Low()
 	}
 
-	current := usageOf(seen)
-	onlyReplays := seen.InRecovery && seen.Sessions == 0 // the primary reports what its WAL has used up
-	if (onlyReplays || m.activity.overloaded()) && m.now()-m.measuredAt < auditInterval {
-		current.end = m.usage.end
+	interval := auditInterval
+	if m.activity.unchanged() {
+		interval = idleAuditInterval
 	}
-	m.due = m.due || current != m.usage || m.now()-m.measuredAt >= idleAuditInterval
+	current := m.usageOf(seen)
+	m.due = m.due || current != m.usage || m.now()-m.measuredAt >= interval
 	m.usage = current
 
 	// The steps of an election, and the first moments of a new primary, need the agent's session.
@@ -220,6 +227,7 @@ func (m *headroomMonitor) measure(ctx context.Context) (model.Shortages, error) 
 	reported.OOMKill = m.shortages.OOMKill
 	m.shortages = reported
 	m.previous = measured
+	m.lowest = headroom.LowestLimit
 
 	m.oomKills = [2]int64{m.oomKills[1], kills}
 	m.due = usage != m.usage || measured != model.Shortages{}

@@ -105,6 +105,9 @@ func (m *manager) ObserveWaiting(ctx context.Context) node.Observation {
 	return m.observer.observe(ctx, whileWaiting)
 }
 
+// ShowsSign reports whether the operating system shows a change that must be noticed at once.
+func (m *manager) ShowsSign(wal bool) bool { return m.observer.activity.showsSign(wal) }
+
 // Do executes one step. Every step is safe to repeat after a crash at any point.
 func (m *manager) Do(ctx context.Context, task node.Task) error {
 	m.cluster.update(task)

@@ -94,6 +94,7 @@ func (o *observer) observe(ctx context.Context, allowed reuse) node.Observation 
 	obs.Unsynced = !o.dirSync.done.Load()
 	obs.Idle = o.activity.idle()
 	obs.Reused = reused
+	obs.SenderStarting = slices.ContainsFunc(seen.Senders, func(s control.Sender) bool { return s.State != "streaming" })
 
 	o.senders.terminateImpostors(ctx, seen.Senders)
 	obs.Overtaken = o.senders.overtaken(ctx, &seen, obs.Local.Rule)
@@ -102,6 +103,9 @@ func (o *observer) observe(ctx context.Context, allowed reuse) node.Observation 
 	if o.hooks.Archived != nil {
 		obs.Archive = o.hooks.Archived(o.self, obs.Local.Cold)
 	}
+
+	archives := obs.Details.ArchiveError == "" && obs.Details.ArchiveCommandError == ""
+	obs.Unchanged = obs.Idle || (archives && o.activity.unchanged())
 	o.space.describe(&obs)
 	o.admission.observe(ctx, &obs, seen)
 	o.headroom.observe(ctx, &obs, &seen, o.state.snapshot().runtime.Open)
@@ -243,12 +247,12 @@ func (o *observer) describeStandby(obs *node.Observation, seen control.Observati
 	obs.Parent = obs.History.Parent()
 
 	if seen.Receiver != nil { // an upstream that has had no WAL to send has not reported its end
-		obs.Receiver = seen.Receiver.Name
+		obs.Receiver = model.UnlabelMemberName(seen.Receiver.Name)
 		o.primaryEnd = cmp.Or(seen.Receiver.LatestEnd, st.sourceEnd)
 	}
 	switch {
 	case st.runtime.Upstream == nil:
-		obs.Upstream = seen.Upstream // not empty if PostgreSQL has yet to load the latest files
+		obs.Upstream = model.UnlabelMemberName(seen.Upstream) // not empty if PostgreSQL has yet to load the latest files
 	case seen.Detached:
 		obs.Upstream = "none before a restart"
 	}
@@ -264,14 +268,17 @@ func (o *observer) describeStandby(obs *node.Observation, seen control.Observati
 
 	// The position of a delayed standby that has streamed is known without waiting for replay.
 	delayed := spec.Tags[o.self.Name].Delay > 0 && seen.Streamed
-	if (seen.AtEnd || delayed) && seen.Receiver == nil {
+	// The startup process leaves its wait whenever it looks for more WAL, which without an upstream is in vain.
+	replayed := walIdentity{seen.PID, seen.Timeline, seen.Replay}
+	stillAtEnd := o.atEndCount > 1 && seen.Upstream == "" && o.originsOf == replayed
+	if (seen.AtEnd || stillAtEnd || delayed) && seen.Receiver == nil {
 		o.atEndCount++
 	} else {
 		o.atEndCount = 0
 	}
 	obs.ReplayDone = o.atEndCount > 1
 	if obs.ReplayDone {
-		o.describeOrigins(obs, walIdentity{seen.PID, seen.Timeline, seen.Replay})
+		o.describeOrigins(obs, replayed)
 	}
 
 	switch {

@@ -37,7 +37,7 @@ func (s *primarySteps) confirm(ctx context.Context, task node.Task) error {
 			"sync rule %d of epoch %d is older than the last one written", version.Version, version.Epoch)
 	}
 
-	members, desired := syncStandbyNames(task.Step)
+	members, desired := syncStandbyNames(task.Step, task.View.Members)
 	seen, err := s.pg.Observe(ctx)
 	if err != nil {
 		return err
@@ -75,10 +75,15 @@ func (s *primarySteps) confirm(ctx context.Context, task node.Task) error {
 }
 
 // syncStandbyNames returns the application names in a step's sync rule and the matching synchronous_standby_names.
-func syncStandbyNames(step ha.Step) (members []string, value string) {
-	for _, incarnation := range step.Rule.Standbys {
-		members = append(members, incarnation.MemberName(step.Epoch))
+func syncStandbyNames(step ha.Step, instances []model.Instance) (members []string, value string) {
+	names := map[model.Incarnation]string{}
+	for _, i := range instances {
+		names[i.Incarnation] = i.Name
 	}
+	for _, incarnation := range step.Rule.Standbys {
+		members = append(members, model.LabelMemberName(incarnation.MemberName(step.Epoch), names[incarnation]))
+	}
+
 	if step.Rule.Acks > len(members) {
 		return members, config.BlockCommits // too few standbys remain, so commits must block
 	}
@@ -120,7 +125,7 @@ func (s *primarySteps) open(ctx context.Context, task node.Task) error {
 	if err := s.state.updateLocal(func(l *ha.Local) { l.RecordRule(task.Step) }); err != nil {
 		return err
 	}
-	_, names := syncStandbyNames(task.Step)
+	_, names := syncStandbyNames(task.Step, task.View.Members)
 	err := s.config.update(ctx, func(rc *runtimeConfig) {
 		rc.SyncNames = names
 		rc.Open = true

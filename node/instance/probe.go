@@ -114,7 +114,7 @@ func (p *prober) probePrimary(ctx context.Context, host string, port int) ha.Pro
 		Closed:       primary.Closed,
 		RequiredAcks: config.RequiredAcks(primary.SyncNames),
 		// Match the epoch too: the primary's daemon may have died before it learned that it resumes in a new one.
-		Synchronous: up != nil && strings.Contains(primary.SyncNames, `"`+up.Name+`"`),
+		Synchronous: up != nil && strings.Contains(primary.SyncNames, `"`+model.LabelMemberName(up.Name, p.self.Name)+`"`),
 	}
 	if !primary.Answered && !primary.Refused && before.Receiver != nil {
 		primary.Open = true

@@ -113,7 +113,7 @@ func TestProbeWritesWALOnIdlePrimary(t *testing.T) {
 func TestProbeMatchesApplicationNameWithEpoch(t *testing.T) {
 	b := newFixture(t)
 	s := b.start(false)
-	names := config.SyncNames(1, []string{b.self.Incarnation.MemberName(1)})
+	names := config.SyncNames(1, []string{model.LabelMemberName(b.self.Incarnation.MemberName(1), b.self.Name)})
 	b.must(s.config.update(b.ctx, func(rc *runtimeConfig) { rc.SyncNames = names }))
 	b.must(s.pg.AwaitConfigLoaded(b.ctx))
 	for epoch, counts := range map[model.Epoch]bool{1: true, 2: false} {

@@ -65,7 +65,6 @@ func orderedReconcilers(deps Deps, c *components) Reconciler {
 			activity: c.observer.activity,
 		},
 		&positionRecorder{env: e},
-		recordAcknowledged(state),
 		ReconcilerFunc(c.senders.reserveForMembers),
 		checkpointAfterPromotion(e.pg, state),
 		when(isStandby,
@@ -88,7 +87,6 @@ func orderedReconcilers(deps Deps, c *components) Reconciler {
 		errs:       errs,
 		pass:       pass,
 		next:       next,
-		activity:   c.observer.activity,
 		inputIndex: deps.InputsChanged,
 	}
 }
@@ -125,7 +123,6 @@ type specReconciler struct {
 	errs       *errorReporter
 	pass       *reconcilePass
 	next       Reconciler
-	activity   *activityTracker
 	inputIndex func(cluster string) uint64
 
 	storeIndex  uint64
@@ -136,8 +133,8 @@ type specReconciler struct {
 const (
 	// idlePassInterval is the time between passes while neither the instance nor its inputs in the store change.
 	idlePassInterval = 30 * time.Second
-	// overloadedPassInterval is that time for an overloaded instance in which only the WAL advances.
-	overloadedPassInterval = 10 * time.Second
+	// routinePassInterval is that time for an instance in which only the WAL advances, and with it the slots.
+	routinePassInterval = slotInterval
 	// storeSettleTime lets the effects of a change to the store arrive, such as a new certificate.
 	storeSettleTime = 10 * time.Second
 )
@@ -156,7 +153,7 @@ func (r *specReconciler) canSkip(task *node.Task, now time.Duration) bool {
 	if task.Idle {
 		return age < idlePassInterval
 	}
-	return r.activity.overloaded() && isRoutine(task) && age < overloadedPassInterval
+	return task.Unchanged && isRoutine(task) && age < routinePassInterval
 }
 
 // isRoutine reports whether neither an operator, an election nor replication waits for the pass.
@@ -221,10 +218,10 @@ func (p *reconcilePass) schedule(_ context.Context, task node.Task) error {
 	settings := p.state.snapshot().settings
 	// A restart can be pending for days, until the maintenance window opens.
 	p.outdated = settings.appliedRevision != task.Cluster.Revision || settings.limitsRaised ||
-		(len(settings.pendingRestart) > 0 && !settings.restartHeld && !task.Idle)
+		(len(settings.pendingRestart) > 0 && !settings.restartHeld && !task.Unchanged)
 
 	interval := auditInterval
-	if task.Idle {
+	if task.Unchanged {
 		interval = idleAuditInterval
 	}
 	p.audit = p.outdated || now-p.auditedAt >= interval

@@ -63,7 +63,7 @@ func (r *roleReconciler) reconcile(ctx context.Context, task node.Task, spec rol
 		prepared = nil
 	}
 	desired := fmt.Sprint(spec, prepared, task.View.Leadership.Epoch)
-	if task.Idle && !r.pass.audit && desired == r.applied && r.databasesDue == 0 {
+	if task.Unchanged && !r.pass.audit && desired == r.applied && r.databasesDue == 0 {
 		return nil
 	}
 

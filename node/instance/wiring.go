@@ -184,7 +184,7 @@ func (c *components) connect(deps Deps) {
 	consumers := &consumerGuard{env: c.env, apply: deps.Apply, liveStatus: deps.LiveStatus}
 	c.diverged = &divergedWAL{env: c.env, cluster: c.cluster, consumers: consumers}
 
-	activity := &activityTracker{env: c.env}
+	activity := &activityTracker{env: c.env, watch: c.pg.NewWatch()}
 	c.observer = &observer{
 		env:        c.env,
 		state:      c.state,

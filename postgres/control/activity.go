@@ -45,6 +45,11 @@ func (m ActivityMark) PostmasterRanSince(earlier ActivityMark) bool {
 	return m.postmasterCPU == 0 || m.postmasterCPU != earlier.postmasterCPU
 }
 
+// WALChangedSince reports whether WAL has been written between two marks of one observation.
+func (m ActivityMark) WALChangedSince(earlier ActivityMark) bool {
+	return m.segment != earlier.segment || m.modified != earlier.modified
+}
+
 // PostmasterCPUSince returns the CPU time of the postmaster between two marks. It can be negative after a restart.
 func (m ActivityMark) PostmasterCPUSince(earlier ActivityMark) time.Duration {
 	return m.postmasterCPU - earlier.postmasterCPU

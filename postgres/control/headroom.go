@@ -15,6 +15,7 @@ import (
 type Headroom struct {
 	Connections []model.ConnectionUse // the limits that are more than half used, the fullest first; at most 100
 	IDs         model.IDUse           // it has a Holder only if it is low
+	LowestLimit int                   // of all limits on connections above 0
 }
 
 // headroomSQL counts as PostgreSQL does at a login. Superusers have no limit of their own, but use up the others. An
@@ -40,6 +41,7 @@ const headroomSQL = `with a as materialized (
 		from limits, lateral (select count(*) used from a where ` + withinLimitSQL + `) u
 		where 2 * used >= "limit"
 		order by least((used + 1.0) / ("limit" + 1.0), 1) desc, scope <> 'instance', used desc, "name" limit 100) x),
+	'lowest', (select min("limit") from limits where "limit" > 0),
 	'oldest', (select to_json(d) from (
 		select datname "name", greatest(age(datfrozenxid), mxid_age(datminmxid)) age,
 			mxid_age(datminmxid) > age(datfrozenxid) multixact
@@ -71,6 +73,7 @@ const holderSQL = `select coalesce((select to_json(h) from (
 func (i *Instance) Headroom(ctx context.Context) (Headroom, error) {
 	var found struct {
 		Connections []model.ConnectionUse `json:"connections"`
+		Lowest      int                   `json:"lowest"`
 		Oldest      struct {
 			Name      string `json:"name"`
 			Age       int64  `json:"age"`
@@ -93,7 +96,7 @@ func (i *Instance) Headroom(ctx context.Context) (Headroom, error) {
 			return Headroom{}, err
 		}
 	}
-	return Headroom{Connections: found.Connections, IDs: ids}, nil
+	return Headroom{Connections: found.Connections, IDs: ids, LowestLimit: found.Lowest}, nil
 }
 
 // queryJSON decodes the one value that sql returns, which it prepares under name. It must not cost the agent its
@@ -101,7 +104,7 @@ func (i *Instance) Headroom(ctx context.Context) (Headroom, error) {
 func (i *Instance) queryJSON(ctx context.Context, into any, name, sql string) error {
 	statement := session.Statement{
 		Name:  name,
-		Setup: "set local lock_timeout = 1; set local statement_timeout = 500; ",
+		Setup: session.InMemory + "set local lock_timeout = 1; set local statement_timeout = 500; ",
 		SQL:   sql,
 	}
 

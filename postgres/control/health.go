@@ -153,11 +153,11 @@ func responded(err error) bool {
 
 // probeReplication runs IDENTIFY_SYSTEM on a new replication connection, which needs no database.
 func (i *Instance) probeReplication(ctx context.Context) error {
-	conn, err := i.dial(ctx, "", session.Physical("pgctl-probe"))
+	conn, err := i.dial(ctx, "", session.Identify("pgctl-probe"))
 	if err != nil {
 		return err
 	}
-	_, _, _, err = identify(ctx, conn)
+	_, _, err = identify(ctx, conn)
 	return errors.Join(err, closeConn(conn))
 }
 

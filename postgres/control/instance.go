@@ -12,10 +12,9 @@ import (
 	"os"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"github.com/jackc/pgx/v5"
-
-	"github.com/pgctl/pgctl/model"
 )
 
 // Processes manages operating system processes, either directly (process.Local) or through systemd. A process
@@ -82,11 +81,13 @@ type Instance struct {
 
 	connLock chan struct{} // holds one token; receive it to use conn
 	conn     *pgx.Conn     // the agent's persistent session
+	// connUntil is when conn is replaced, as time since boot, if a WAL sender serves it. Otherwise it is 0.
+	connUntil time.Duration
 
 	identified *pgx.Conn // the session that has reported systemID; guarded by connLock
 	systemID   string
 
-	replayed model.Position // the last replay position whose timeline is known; guarded by connLock
+	replayed replayTimeline // guarded by connLock
 
 	validConf atomic.Pointer[string] // last validated postgresql.conf, without generatedSettings
 	validHBA  atomic.Pointer[string] // last validated pg_hba.conf and pg_ident.conf of the open instance

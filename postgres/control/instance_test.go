@@ -114,7 +114,7 @@ func testSlowObservation(t *testing.T, n *node) {
 	defer conn.Close(context.WithoutCancel(n.c.ctx))
 	session := func() (pid int) {
 		n.until("an observation", running)
-		const sql = "select pid from pg_stat_activity where backend_type = 'walsender' and application_name = 'pgctl-agent'"
+		const sql = "select pid from pg_stat_activity where application_name = 'pgctl-agent' and pid <> pg_backend_pid()"
 		n.must(conn.QueryRow(n.c.ctx, sql).Scan(&pid))
 		return pid
 	}

@@ -56,6 +56,9 @@ type observeResult struct {
 	Open     bool           `json:"open"`
 	Config   string         `json:"config"`
 	Loaded   string         `json:"loaded"`
+	Catalog  int64          `json:"catalog"`
+
+	ReceivedTimeline model.Timeline `json:"received_timeline"` // that of Receiver again, after the positions
 }
 
 // The observation queries use functions instead of views or catalogs. Their plans take no locks, so a session
@@ -68,12 +71,15 @@ const (
 	ownRolesSQL   = `('` + config.AgentRole + `', '` + config.RescueRole + `', '` + config.ReplicationRole + `')`
 )
 
-const sendersSQL = `select a.pid, extract(epoch from a.backend_start)::text started,
-	pg_get_userbyid(a.usesysid) "role", a.application_name "name", coalesce(host(a.client_addr), '') addr,
-	w.state, w.sync_priority priority, w.write_lsn "write", w.flush_lsn "flush",
-	coalesce((select s.slot_name from pg_get_replication_slots() s where s.active_pid = a.pid), '') slot,
-	coalesce((extract(epoch from w.reply_time) * 1e6)::bigint, 0) replied
-	from pg_stat_get_wal_senders() w join ` + activitySQL + ` a on a.pid = w.pid
+// senderProgressSQL has the columns of a Sender that come from pg_stat_get_wal_senders() w.
+const senderProgressSQL = `w.pid, w.state, w.sync_priority priority,
+	w.write_lsn "write", w.flush_lsn "flush", w.replay_lsn replay,
+	coalesce((select s.slot_name from pg_get_replication_slots() s where s.active_pid = w.pid), '') slot,
+	coalesce((extract(epoch from w.reply_time) * 1e6)::bigint, 0) replied`
+
+const sendersSQL = `select ` + senderProgressSQL + `, extract(epoch from a.backend_start)::text started,
+	pg_get_userbyid(a.usesysid) "role", a.application_name "name", coalesce(host(a.client_addr), '') addr
+	from pg_stat_get_wal_senders() w, pg_stat_get_activity(w.pid) a
 	where pg_get_userbyid(a.usesysid) not in ` + agentRolesSQL
 
 // ClientFilterSQL is a condition on the columns of pg_stat_activity.
@@ -87,11 +93,10 @@ const ClientFilterSQL = `pid <> pg_backend_pid()
 	and (usesysid is distinct from 10 or backend_type !~* 'launcher|scheduler|supervisor|manager|master')
 	and (datid is not null or backend_type = 'walsender')`
 
-// observeSQL reads the WAL receiver first: if there is none, the positions read afterwards are final. It is
-// prepared once per session, which makes it about ten times cheaper.
-const observeSQL = `with a as materialized (select * from ` + activitySQL + `),
-	s as materialized (select * from pg_get_replication_slots())
-	select json_build_object(
+// positionsSQL has the arguments of json_build_object that need no list of sessions. It reads the WAL receiver first:
+// if there is none, the positions read afterwards are final. The OIDs are those of pg_proc, pg_authid, pg_auth_members,
+// pg_database and pg_db_role_setting.
+const positionsSQL = `
 	'receiver', (select row_to_json(x) from (select pid, status, sender_host host, sender_port port,
 		coalesce(substring(conninfo from 'application_name=''?([^ '']+)'), '') "name",
 		received_tli timeline, latest_end_lsn latest_end from pg_stat_get_wal_receiver() where pid is not null) x),
@@ -101,29 +106,41 @@ const observeSQL = `with a as materialized (select * from ` + activitySQL + `),
 	'flushed', case when not pg_is_in_recovery() then pg_current_wal_flush_lsn() end,
 	'receive', case when pg_is_in_recovery() then pg_last_wal_receive_lsn() end,
 	'replay', case when pg_is_in_recovery() then pg_last_wal_replay_lsn() end,
-	'at_end', exists (select from a where backend_type = 'startup'
-		and wait_event in ('RecoveryWalStream', 'RecoveryRetrieveRetryInterval')),
-	'receives', exists (select from a where backend_type = 'walreceiver'),
+	'received_timeline', (select received_tli from pg_stat_get_wal_receiver()),
 	'paused', case when pg_is_in_recovery() then pg_is_wal_replay_paused() else false end,
 	'detached', pg_is_in_recovery() and coalesce(current_setting('` + detachedSetting + `', true), '') = 'on',
 	'segment', pg_size_bytes(current_setting('wal_segment_size')),
 	'upstream', coalesce(substring(current_setting('primary_conninfo') from 'application_name=''?([^ '']+)'), ''),
-	'slots', (select coalesce(json_agg(slot_name order by slot_name), '[]') from s
+	'slots', (select coalesce(json_agg(slot_name order by slot_name), '[]') from pg_get_replication_slots()
 		where slot_type = 'physical' and slot_name ~ '^pgctl_[a-z0-9]{8}$' and wal_status is distinct from 'lost'),
+	'catalog', (select sum(pg_stat_get_tuples_inserted(c) + pg_stat_get_tuples_updated(c) + pg_stat_get_tuples_deleted(c))
+		from unnest('{1255,1260,1261,1262,2964}'::oid[]) c),
+	'names', current_setting('synchronous_standby_names'),
+	'open', coalesce(current_setting('` + config.OpenSetting + `', true), '') <> 'off',
+	'loaded', pg_conf_load_time(),
+	'config', coalesce(current_setting('pgctl.config', true), '')`
+
+// observeSQL is prepared once per session, which makes it about ten times cheaper.
+const observeSQL = `with a as materialized (
+		select pid, datid, usesysid, backend_type, wait_event, backend_xid, query_start from ` + activitySQL + `)
+	select json_build_object(` + positionsSQL + `,
+	'at_end', exists (select from a where backend_type = 'startup'
+		and wait_event in ('RecoveryWalStream', 'RecoveryRetrieveRetryInterval')),
+	'receives', exists (select from a where backend_type = 'walreceiver'),
 	'senders', (select coalesce(json_agg(x), '[]') from (` + sendersSQL + `) x),
 	'waiting', (select coalesce(json_agg(pid || ' ' || coalesce(backend_xid::text, '')), '[]')
 		from a where wait_event = 'SyncRep'),
 	'oldest', (select coalesce(extract(epoch from max(clock_timestamp() - query_start)) * 1e9, 0)::bigint
 		from a where wait_event = 'SyncRep'),
-	'sessions', (select count(*) from a where ` + ClientFilterSQL + `),
-	'names', current_setting('synchronous_standby_names'),
-	'open', coalesce(current_setting('` + config.OpenSetting + `', true), '') <> 'off',
-	'loaded', pg_conf_load_time(),
-	'config', coalesce(current_setting('pgctl.config', true), ''))::text`
+	'sessions', (select count(*) from a where ` + ClientFilterSQL + `))::text`
 
 // Observe returns the current state of the instance within one second. An error means that the query failed,
 // not that the instance is down; the process fields of the result are valid even then.
 func (i *Instance) Observe(ctx context.Context) (Observation, error) {
+	return i.observe(ctx, session.Statement{Name: "pgctl_observe", Setup: session.InMemory, SQL: observeSQL})
+}
+
+func (i *Instance) observe(ctx context.Context, statement session.Statement) (Observation, error) {
 	o := Observation{State: Absent}
 	if !userfs.Own.Exists(i.PGData()) {
 		return o, nil
@@ -148,19 +165,20 @@ func (i *Instance) Observe(ctx context.Context) (Observation, error) {
 		return o, nil
 	}
 
+	o.files = i.configStamp()
 	var tli model.Timeline
 	var lsn model.LSN
 	var s observeResult
 	var systemID string
 	err := i.patientSession(ctx, func(ctx context.Context, c *pgx.Conn) (err error) {
-		s, err = i.queryObservation(ctx, c)
+		s, err = i.queryObservation(ctx, c, statement)
 		if err != nil {
 			return err
 		}
 		systemID = i.systemID
 
 		if s.Recovery {
-			tli, lsn, err = i.standbyEnd(ctx, c, s.Receive, s.Replay)
+			tli, lsn, err = i.standbyEnd(ctx, &s)
 			return err
 		}
 		tli = s.Timeline
@@ -188,39 +206,25 @@ func (h *Handle) ObserveOnce(ctx context.Context) (Observation, error) {
 	return i.Observe(ctx)
 }
 
-// queryObservation runs observeSQL in the agent's session c. In a new session, it also reads i.systemID.
-func (i *Instance) queryObservation(ctx context.Context, c *pgx.Conn) (s observeResult, err error) {
+// queryObservation runs statement in the agent's session c. In a new session, it also reads i.systemID.
+func (i *Instance) queryObservation(
+	ctx context.Context, c *pgx.Conn, statement session.Statement,
+) (s observeResult, err error) {
 	if i.identified != c {
-		i.systemID, _, _, err = identify(ctx, c)
-		if err != nil {
+		var signed int64 // PostgreSQL has no unsigned type
+		if err := c.QueryRow(ctx, "select (pg_control_system()).system_identifier").Scan(&signed); err != nil {
 			return s, err
 		}
+		i.systemID = strconv.FormatUint(uint64(signed), 10)
 		i.identified = c
 	}
 
 	var text string
-	statement := session.Statement{Name: "pgctl_observe", SQL: observeSQL}
 	if err := statement.Scan(ctx, c, &text); err != nil {
 		return s, err
 	}
 	err = json.Unmarshal([]byte(text), &s)
 	return s, err
-}
-
-// standbyEnd returns the timeline and position that identify would, given those just read in the agent's session c. No
-// SQL function returns the replay timeline, but it cannot change unless replay advances.
-func (i *Instance) standbyEnd(
-	ctx context.Context, c *pgx.Conn, receive, replay model.LSN,
-) (model.Timeline, model.LSN, error) {
-	if replay != 0 && replay == i.replayed.LSN && receive <= replay {
-		return i.replayed.Timeline, replay, nil
-	}
-
-	_, timeline, end, err := identify(ctx, c)
-	if err == nil && end == replay {
-		i.replayed = model.Position{Timeline: timeline, LSN: replay}
-	}
-	return timeline, end, err
 }
 
 // fill completes o from the query results. On a standby, tli and lsn cover only the timeline being replayed;
@@ -257,27 +261,8 @@ func (i *Instance) fill(o *Observation, s observeResult, tli model.Timeline, lsn
 	o.ConfigChecksum = s.Config
 	o.Open = s.Open
 	o.ConfigLoadTime = s.Loaded
+	o.CatalogWrites = s.Catalog
 	o.segmentSize = s.Segment
 	o.receiving = s.Receives || s.Receiver != nil
 	return nil
-}
-
-// identify runs IDENTIFY_SYSTEM and returns the system identifier, timeline and end of WAL: flushed on a
-// primary, received or replayed on a standby.
-func identify(ctx context.Context, c *pgx.Conn) (string, model.Timeline, model.LSN, error) {
-	results, err := c.PgConn().Exec(ctx, "IDENTIFY_SYSTEM").ReadAll()
-	if err != nil {
-		return "", 0, 0, err
-	}
-	if len(results) != 1 || len(results[0].Rows) != 1 || len(results[0].Rows[0]) < 3 {
-		return "", 0, 0, fmt.Errorf("IDENTIFY_SYSTEM: unexpected result")
-	}
-
-	row := results[0].Rows[0]
-	tli, err := strconv.ParseUint(string(row[1]), 10, 32)
-	if err != nil {
-		return "", 0, 0, fmt.Errorf("IDENTIFY_SYSTEM: %w", err)
-	}
-	lsn, err := model.ParseLSN(string(row[2]))
-	return string(row[0]), model.Timeline(tli), lsn, err
 }

@@ -3,6 +3,7 @@ package control
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
@@ -36,36 +37,36 @@ const catalogWaitsSQL = `with a as materialized (select pid, datid, state from `
 	w as materialized (select distinct on (database, relation) * from pg_lock_status()
 		where not granted and mode = 'AccessShareLock' and relation < 16384 and waitstart is not null
 		order by database, relation, waitstart)
-	select relation::int, (pg_blocking_pids(pid))[1],
-		(extract(epoch from clock_timestamp() - waitstart) * 1000)::bigint,
-		database = (select datid from a where pid = pg_backend_pid()),
-		not exists (select from a where a.pid = w.pid and state is distinct from 'starting')
-	from w order by 4, 3 desc`
+	select coalesce(json_agg(x order by only_postgres, ms desc), '[]') from (
+		select relation::int, (pg_blocking_pids(pid))[1] holder,
+			(extract(epoch from clock_timestamp() - waitstart) * 1000)::bigint ms,
+			database = (select datid from a where pid = pg_backend_pid()) only_postgres,
+			not exists (select from a where a.pid = w.pid and state is distinct from 'starting') logging_in
+		from w) x`
 
 // CatalogLock returns a lock that new sessions wait for, or the zero value. It fails if the agent's session does. While
 // a catalog is locked, that is likely unless CatalogLock has been called before.
 func (i *Instance) CatalogLock(ctx context.Context) (model.CatalogLock, error) {
 	type wait struct {
-		Relation     int
-		Holder       *int // nil if the wait has just ended
-		Ms           int64
-		OnlyPostgres bool
-		LoggingIn    bool
+		Relation     int   `json:"relation"`
+		Holder       *int  `json:"holder"` // nil if the wait has just ended
+		Ms           int64 `json:"ms"`
+		OnlyPostgres bool  `json:"only_postgres"`
+		LoggingIn    bool  `json:"logging_in"`
 	}
-	var waits []wait
-	err := i.patientSession(ctx, func(ctx context.Context, c *pgx.Conn) (err error) {
-		execute, err := session.Statement{Name: "pgctl_catalog_waits", SQL: catalogWaitsSQL}.Prepare(ctx, c)
-		if err != nil {
-			return err
-		}
-		rows, _ := c.Query(ctx, execute) // rows has the error
-		waits, err = pgx.CollectRows(rows, pgx.RowToStructByPos[wait])
-		return err
+	var text []byte
+	err := i.patientSession(ctx, func(ctx context.Context, c *pgx.Conn) error {
+		statement := session.Statement{Name: "pgctl_catalog_waits", Setup: session.InMemory, SQL: catalogWaitsSQL}
+		return statement.Scan(ctx, c, &text)
 	})
 	if err != nil {
 		return model.CatalogLock{}, err
 	}
 
+	var waits []wait
+	if err := json.Unmarshal(text, &waits); err != nil {
+		return model.CatalogLock{}, err
+	}
 	for _, w := range waits {
 		name, needed := loginCatalogs[w.Relation]
 		if w.Holder != nil && (needed || w.LoggingIn) {

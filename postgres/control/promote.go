@@ -158,7 +158,7 @@ func (i *Instance) recoveryState(ctx context.Context) (recovering bool, at model
 			coalesce(pg_last_wal_replay_lsn() - '0/0', 0)`).Scan(&at, &replay)
 		recovering = at == 0
 		if err == nil && recovering {
-			at, _, err = i.standbyEnd(ctx, c, 0, model.LSN(replay))
+			at, _, err = i.standbyEnd(ctx, &observeResult{Replay: model.LSN(replay)})
 		}
 		return err
 	})

@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/session"
 )
@@ -87,8 +88,7 @@ func closeConn(c *pgx.Conn) error {
 }
 
 // session runs f on the agent's persistent session, opening it if necessary. If the connection turns out to
-// be closed, f runs again on a new one. The session uses replication=database, which accepts both SQL and
-// IDENTIFY_SYSTEM, the only source of the replay timeline.
+// be closed, f runs again on a new one. Like that of Open, the session may be served by a WAL sender.
 func (i *Instance) session(ctx context.Context, f func(context.Context, *pgx.Conn) error) error {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
@@ -125,6 +125,7 @@ func (i *Instance) patientSession(ctx context.Context, f func(context.Context, *
 
 // useSession is the part of session that needs connLock.
 func (i *Instance) useSession(ctx context.Context, f func(context.Context, *pgx.Conn) error) error {
+	i.leaveSender(ctx)
 	if i.conn != nil {
 		err := f(ctx, i.conn)
 		if pgErr, ok := asPgError(err); ok && pgErr.Code == codeNoPrivilege { // its role is no longer a superuser
@@ -139,8 +140,8 @@ func (i *Instance) useSession(ctx context.Context, f func(context.Context, *pgx.
 		}
 	}
 
-	i.replayed = model.Position{} // the data may have been rewound
-	conn, err := i.openSender(ctx)
+	i.replayed = replayTimeline{} // the data may have been rewound
+	conn, err := i.openSession(ctx)
 	if err != nil {
 		return err
 	}
@@ -149,6 +150,45 @@ func (i *Instance) useSession(ctx context.Context, f func(context.Context, *pgx.
 	}
 	i.conn = conn
 	return f(ctx, conn)
+}
+
+// openSession opens the agent's session in a backend or, if max_connections is used up, in a WAL sender. It needs
+// connLock.
+func (i *Instance) openSession(ctx context.Context) (*pgx.Conn, error) {
+	i.connUntil = 0
+	conn, err := i.OpenBackend(ctx, "pgctl-agent", "postgres", nil)
+	if !session.IsTooManyConnections(err) {
+		return conn, err
+	}
+
+	i.connUntil = clock.SinceBoot() + senderSessionTime
+	profile := session.Agent("pgctl-agent", i.Version.Major).InWALSender()
+	return i.openSender(ctx, func() (*pgx.Conn, error) { return i.openProfile(ctx, "postgres", profile) })
+}
+
+// senderSessionTime is how long the agent's session stays in a WAL sender before it tries for a backend again.
+const senderSessionTime = time.Minute
+
+// leaveSender moves the agent's session from a WAL sender, which pg_stat_replication lists as a standby, to a backend
+// if that is due and possible. It needs connLock.
+func (i *Instance) leaveSender(ctx context.Context) {
+	if i.conn == nil || i.connUntil == 0 || clock.SinceBoot() < i.connUntil {
+		return
+	}
+	i.connUntil = clock.SinceBoot() + senderSessionTime
+
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout/4)
+	defer cancel()
+	conn, err := i.OpenBackend(ctx, "pgctl-agent", "postgres", nil)
+	if err != nil {
+		return
+	}
+	if conn.Config().Database == "postgres" {
+		conn, i.conn = i.conn, conn
+		i.connUntil = 0
+		i.replayed = replayTimeline{} // the old session may have belonged to an earlier postmaster
+	}
+	_ = closeConn(conn) // may already be broken
 }
 
 // SQLSTATE codes.
@@ -160,11 +200,11 @@ const (
 	codeConnectionsDisabled = "55000" // object_not_in_prerequisite_state: its datallowconn is false
 )
 
-// openSender opens a WAL sender session. PostgreSQL reserves no WAL senders for superusers, so it evicts a
-// client's if necessary.
-func (i *Instance) openSender(ctx context.Context) (conn *pgx.Conn, err error) {
+// openSender calls open, which may need a WAL sender. PostgreSQL reserves none for superusers, so it evicts a client's
+// if necessary.
+func (i *Instance) openSender(ctx context.Context, open func() (*pgx.Conn, error)) (conn *pgx.Conn, err error) {
 	for range 10 {
-		conn, err = i.openProfile(ctx, "postgres", session.Agent("pgctl-agent", i.Version.Major).InWALSender())
+		conn, err = open()
 		if !session.IsTooManyConnections(err) {
 			return conn, err
 		}

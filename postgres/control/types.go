@@ -55,7 +55,11 @@ type Observation struct {
 	Open           bool          // the loaded configuration admits clients
 	ConfigChecksum string        // config.Files.Checksum of the loaded configuration
 	ConfigLoadTime string        // pg_conf_load_time(); it changes with every reload
+	// CatalogWrites changes, up to ten seconds late, when a primary's roles, databases or their settings do. It stands
+	// still on a standby, and without track_counts.
+	CatalogWrites int64
 
+	files       configStamp // before the query
 	segmentSize uint64
 	receiving   bool // a WAL receiver exists, even one that has yet to connect
 }
@@ -82,6 +86,7 @@ type Sender struct {
 	Priority  int       `json:"priority"`
 	Write     model.LSN `json:"write"` // write_lsn; 0 before the first reply
 	Flush     model.LSN `json:"flush"`
+	Replay    model.LSN `json:"replay"`
 	Slot      string    `json:"slot"`    // the replication slot it holds
 	ReplyTime int64     `json:"replied"` // Unix microseconds by the standby's clock; 0 before the first reply
 }

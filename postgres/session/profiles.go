@@ -70,6 +70,29 @@ func unlogged() Settings {
 	}
 }
 
+// unobserved keeps a superuser's periodic queries out of the log and of the statistics of statements.
+func unobserved() Settings {
+	return Settings{
+		"log_duration":                  "off",
+		"log_disconnections":            "off",
+		"log_replication_commands":      "off",
+		"log_statement_stats":           "off",
+		"log_parser_stats":              "off",
+		"log_planner_stats":             "off",
+		"log_executor_stats":            "off",
+		"auto_explain.log_min_duration": "-1",
+		"pg_stat_statements.track":      "none",
+		"stats_fetch_consistency":       "none", // a snapshot would copy the statistics of every table
+	}
+}
+
+// StatisticsMemory is the work_mem with which a query of statistics writes no temporary file. Functions such as
+// pg_stat_get_activity store all their rows, with the text of each query, before any is filtered.
+const StatisticsMemory = "256MB"
+
+// InMemory is a Statement.Setup that applies StatisticsMemory.
+const InMemory = "set local work_mem = '" + StatisticsMemory + "'; "
+
 // unlimited lets pgctl rebuild and restore indexes of any size. It needs a superuser. The daemon still stops a
 // statement that is about to fill the disk.
 func unlimited() Settings { return Settings{"temp_file_limit": "-1"} }
@@ -78,7 +101,7 @@ func unlimited() Settings { return Settings{"temp_file_limit": "-1"} }
 // commits wait for no standby.
 func Agent(application string, major int) Profile {
 	p := impatient().With(unlogged()).With(Settings{"application_name": application, "session_preload_libraries": ""})
-	p = p.With(unlimited())
+	p = p.With(unlimited()).With(unobserved())
 	if major >= 17 {
 		return p.With(Settings{"event_triggers": "off", "transaction_timeout": "0"})
 	}
@@ -142,6 +165,9 @@ func WALCopy() Profile {
 func Physical(application string) Profile {
 	return Profile{settings: Settings{"replication": "true", "application_name": application}}
 }
+
+// Identify is like Physical, for a superuser's IDENTIFY_SYSTEM, which is not logged.
+func Identify(application string) Profile { return Physical(application).With(unobserved()) }
 
 // Pooler is for a login through PgBouncer, which refuses most settings in a startup message. It has none.
 func Pooler() Profile { return Profile{} }

@@ -147,7 +147,14 @@ func (m *member) isReady(query url.Values) bool {
 // isWithin reports whether position is at most limit bytes behind the primary.
 func (m *member) isWithin(limit int64, position model.LSN) bool {
 	// A standby that has stopped streaming does not know how far the primary has advanced.
-	end := max(m.Report.PrimaryEnd, primaryEnd(&m.leadership, m.live()))
+	live := m.live()
+	end := primaryEnd(&m.leadership, live)
+	for _, l := range live {
+		if l.Instance == m.name && l.Streaming && l.LagBytes != nil { // unlike end, it allows for the age of the report
+			end = min(end, m.Report.Replayed+model.LSN(*l.LagBytes))
+		}
+	}
+	end = max(end, m.Report.PrimaryEnd)
 	return int64(end)-int64(position) <= limit
 }
 

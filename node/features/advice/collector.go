@@ -296,5 +296,6 @@ func connect(ctx context.Context, pg *control.Handle, database string) (*pgx.Con
 		"statement_timeout":               "3s",
 		"default_transaction_read_only":   "on",
 		"max_parallel_workers_per_gather": "0",
+		"work_mem":                        session.StatisticsMemory,
 	})
 }

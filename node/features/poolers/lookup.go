@@ -22,6 +22,8 @@ import (
 const (
 	// databasesInterval is the time between searches for changes that were made with SQL.
 	databasesInterval = 5 * time.Second
+	// unchangedInterval replaces it without evidence of a change to roles or databases.
+	unchangedInterval = 30 * time.Second
 	// maxRechecks limits how many databases a search connects to only because they were written to.
 	maxRechecks = 10
 	// auditInterval is the time between checks of all databases.
@@ -48,7 +50,8 @@ type lookup struct {
 	checked    map[uint32]check // the databases that had the function, by OID
 	index      uint64           // of the cluster's last change at the previous run
 	searchedAt time.Duration
-	settled    bool // that search left nothing to watch, and the instance has been idle since
+	complete   bool // that search left nothing to watch
+	settled    bool // and the instance has been idle since
 	auditedAt  time.Duration
 }
 
@@ -81,7 +84,11 @@ func (l *lookup) Reconcile(ctx context.Context, task node.Task) error {
 	}
 	index := l.Store.State().Changed(raftstore.ClusterTopic(l.self.Cluster))
 	l.settled = l.settled && task.Idle
-	if index == l.index && !task.Requested && (l.settled || now-l.searchedAt < databasesInterval) {
+	interval := databasesInterval
+	if task.Unchanged && l.complete {
+		interval = unchangedInterval
+	}
+	if index == l.index && !task.Requested && (l.settled || now-l.searchedAt < interval) {
 		return nil
 	}
 
@@ -111,7 +118,8 @@ func (l *lookup) Reconcile(ctx context.Context, task node.Task) error {
 		limited := slices.ContainsFunc(databases, func(d database) bool { return d.Limit > 1 }) // sessions write no WAL
 		l.index = index
 		l.searchedAt = now
-		l.settled = task.Idle && complete && !limited
+		l.complete = complete && !limited
+		l.settled = task.Idle && l.complete
 	}
 	return err
 }

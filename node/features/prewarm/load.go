@@ -233,8 +233,7 @@ func call(ctx context.Context, conn *pgconn.PgConn, function uint32, arguments .
 // replay. It fails if max_connections is used up. The caller must close it.
 func connect(ctx context.Context, pg *control.Handle, database string) (*pgx.Conn, error) {
 	return pg.OpenBackend(ctx, "pgctl-prewarm", database, session.Settings{
-		"statement_timeout":        "1s",
-		"lock_timeout":             "10ms",
-		"pg_stat_statements.track": "none",
+		"statement_timeout": "1s",
+		"lock_timeout":      "10ms",
 	})
 }

@@ -114,7 +114,7 @@ func (r *reconciler) Reconcile(ctx context.Context, task node.Task) error {
 		cluster:  cluster.Revision,
 		epoch:    l.Epoch,
 	}
-	r.settled = r.settled && task.Idle
+	r.settled = r.settled && task.Unchanged && (task.Idle || time.Since(r.due) < time.Minute)
 	if current != r.inputs {
 		r.matched = roles.Version{}
 	} else if time.Now().Before(r.due) || r.settled {
@@ -138,7 +138,7 @@ func (r *reconciler) Reconcile(ctx context.Context, task node.Task) error {
 
 	r.inputs = current
 	r.due = time.Now().Add(checkInterval)
-	r.settled = task.Idle && err == nil && r.matched != roles.Version{}
+	r.settled = task.Unchanged && err == nil && r.matched != roles.Version{}
 	if p.empty && err == nil {
 		r.due = time.Now().Add(idleInterval)
 	}

@@ -56,6 +56,7 @@ type agent struct {
 	ackLag        time.Duration
 
 	failsafe failsafeState
+	pacing   pacing
 
 	confirmed       *ha.Confirmation
 	confirmedPID    uint64
@@ -89,6 +90,10 @@ func (w *World) onIterate(h int, id uint64) {
 	if !a.assigned || a.iteration != id {
 		return
 	}
+	if w.staysCalm(h, id) {
+		w.rest(h)
+		return
+	}
 	a.stateVersion = w.hosts[h].applied
 	w.after(w.localDelay()/4, evObserve, h, 0, id)
 }
@@ -107,6 +112,7 @@ func (w *World) onObserve(h int, id uint64) {
 		w.cancelOperation(h)
 	}
 	observed := w.observe(h)
+	w.reuseObservation(h, &observed, &l)
 	observed.DiskFull = a.diskFull
 	if a.observed.State != ha.Running && observed.Primary {
 		a.port.failure = ""
@@ -152,6 +158,9 @@ func (w *World) onObserve(h int, id uint64) {
 			}
 			w.maybeReconcile(h, l)
 		}
+	}
+	if w.Calm && w.slowDown(h, &v, a.op.active || len(steps) > 0) {
+		return
 	}
 	next := ha.PollInterval(&v, w.now-a.progressAt)
 	if busy {

@@ -68,7 +68,7 @@ func (w *World) onHeartbeat(h int, again bool) {
 		m.report.PortError = x.agent.port.failure
 		m.report.StoreAge = w.now - x.contactAt
 		m.report.UnackedFor = w.now - x.agent.ackedAt
-		m.report.Writing = report.Primary && report.Open && w.now-x.agent.progressAt <= ha.ContactTimeout
+		m.report.Writing = report.Primary && report.Open && x.agent.pacing.pace.IsWriting(w.now-x.agent.progressAt)
 		if m.report.Writing && x.keepalivesLeft == 0 {
 			w.after(ha.TickInterval, evHeartbeat, h, keepalive, x.generation)
 		}

@@ -127,7 +127,9 @@ func TestWalksWithReverts(t *testing.T) {
 
 // In this walk, the primary's daemon hangs for 15 s and then repeats a report in which both standbys are behind.
 func TestHungDaemonKeepsItsStandbys(t *testing.T) {
-	if reason := sim.Walk(sim.RandomOptions(4015968)).Violation(); reason != "" {
+	o := sim.RandomOptions(4015968)
+	o.Calm = false
+	if reason := sim.Walk(o).Violation(); reason != "" {
 		t.Error(reason)
 	}
 }

@@ -19,6 +19,7 @@ var hostTimeouts = [...]time.Duration{ha.DefaultHostTimeout, ha.MinHostTimeout}
 // often.
 func RandomOptions(seed uint64) Options {
 	o := drawBase(seed)
+	o.Calm = seed%7 > 1
 	if !o.Benign {
 		o.drawExtended()
 		o.normalize()

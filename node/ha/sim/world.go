@@ -20,6 +20,7 @@ type Options struct {
 	WriteInterval    time.Duration              // mean time between commits
 	Faults           []Fault                    // faults to draw from; repeat one to weight it
 	HostTimeout      time.Duration              // failover.host_timeout; 0 for the default
+	Calm             bool                       // agents slow down; otherwise they always stay suspicious
 	Benign           bool                       // inject faults one at a time and check I4
 	SlowReloadOdds   int                        // one in this many processes is slow to reload
 	ReplayBatch      int                        // maximum records replayed at a time
