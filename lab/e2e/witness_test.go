@@ -99,6 +99,10 @@ func (s *backupStory) checkClone(want string, options ...string) {
 	mustRun(s.t, append([]string{"clone", s.name, "look"}, options...)...)
 	waitForResult(s.t, dsn(s.t, "look"), countNumbers, want)
 	purgeCluster(s.t, "look")
+	eventually(s.t, "the name of the clone is free", func() (bool, string) {
+		detail, err := tryJSON[api.ClusterDetail]("show", "look")
+		return err != nil, toJSON(detail.Cluster.Deleted)
+	})
 }
 
 // checkSetAside runs the printed command that reads what was set aside, and compares the numbers there.
