@@ -44,6 +44,8 @@ func (j *judgement) warnAboutChanges() {
 func (j *judgement) warnAboutPatroni(m *member) {
 	p := m.Patroni
 	j.warn("the members' keys in the DCS will expire, so patronictl will list none; keep the other keys")
+	j.warn("in pg_stat_replication, standbys will be named pgctl.INSTANCE.INCARNATION@EPOCH, and their slots " +
+		"pgctl_INCARNATION; update the checks and dashboards that know them by name")
 	if p.Callbacks || len(p.Config.PostgreSQL.Callbacks) > 0 {
 		j.warn("Patroni's callbacks, pre_promote and before_stop will no longer run; see pgctl's webhooks and virtual IPs")
 	}
