@@ -2,8 +2,12 @@ package scenario_test
 
 import (
 	"cmp"
+	"context"
+	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -12,6 +16,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/internal/writer"
 	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/lab/hosts"
@@ -25,7 +31,7 @@ const (
 
 // TestFailoverCost is the benchmark behind make bench NAME=cost. For this build and the one in PGCTL_LAB_BASELINE, it
 // prints what a failover costs if a host has one primary or a third of PGCTL_LAB_CLUSTERS (default 30), in ROUNDS runs
-// (default 3), and what those clusters cost while idle, active and deleted.
+// (default 3), and what those clusters cost while idle, active and deleted, and with the features of production.
 func TestFailoverCost(t *testing.T) {
 	if os.Getenv("PGCTL_LAB") != "cost" {
 		t.Skip("a benchmark; run make bench NAME=cost")
@@ -40,17 +46,85 @@ func TestFailoverCost(t *testing.T) {
 		})
 		t.Run(build+" many", func(t *testing.T) {
 			o := startBuild(t, build)
-			o.create(clusterNames(o.number("PGCTL_LAB_CLUSTERS", fleetSize)))
-			o.measureFailovers(costRun{writing: true})
-		})
-		t.Run(build+" watching", func(t *testing.T) {
-			o := startBuild(t, build)
+			o.measureUse("no clusters", 1)
 			o.create(clusterNames(o.number("PGCTL_LAB_CLUSTERS", fleetSize)))
 			o.measureIdle()
 			o.measureActive()
+			o.measureFailovers(costRun{writing: true})
 			o.measureStopped()
 		})
+		t.Run(build+" production", func(t *testing.T) {
+			o := startBuildOn(t, build, []int{3}) // a virtual IP needs one subnet
+			o.createAsInProduction(clusterNames(o.number("PGCTL_LAB_CLUSTERS", fleetSize)))
+			o.startPrometheus()
+			o.measureActive()
+		})
 	}
+}
+
+const productionSpec = `  enableConnectionPooler: true
+  enableMasterPoolerLoadBalancer: true
+  pgctl: {backup: {repository: ` + sharedRepository + `}}
+`
+
+// createAsInProduction creates clusters whose clients use a pooler's virtual IP, and waits for their first backups.
+func (o *overload) createAsInProduction(names []string) {
+	o.shell(o.lab.Hosts()[0], "install -d -m 1777 "+sharedRepository)
+	_, err := o.api.AddVirtualIPPool(o.Context(), api.VirtualIPPoolRequest{Name: "a", Range: "10.77.1.100-10.77.1.199"})
+	o.must(err)
+
+	o.extraSpec = productionSpec
+	o.route = api.DSNRequest{Via: api.ViaVIP, Pooler: true, Driver: api.DriverPgx}
+	o.create(names)
+	for _, name := range names {
+		o.poll("the first backup of "+name, func(ctx context.Context) error {
+			list, err := o.api.Backups(ctx, name, client.ReadOptions{})
+			if err == nil && len(list.Backups) == 0 {
+				err = errors.New("none yet")
+			}
+			return err
+		})
+	}
+}
+
+const prometheusConfig = `global: {scrape_interval: 15s}
+scrape_configs:
+  - job_name: pgctl
+    scheme: https
+    tls_config: {ca_file: %q, cert_file: %q, key_file: %q}
+    static_configs: [{targets: ["%s"]}]
+`
+
+// startPrometheus scrapes all hosts until the test ends, and returns once it has succeeded.
+func (o *overload) startPrometheus() {
+	const address = "127.0.0.1:9090"
+	program, err := harness.Prometheus()
+	o.must(err)
+	operator := o.lab.Operator()
+	dir := o.TempDir()
+	config := fmt.Sprintf(prometheusConfig, operator.CA, operator.Cert, operator.Key,
+		strings.Join(operator.Addresses, `", "`))
+	o.must(os.WriteFile(dir+"/config.yaml", []byte(config), 0o600))
+
+	c := o.lab.ClientCommand(o.Context(), program,
+		"--config.file="+dir+"/config.yaml", "--storage.tsdb.path="+dir+"/data", "--web.listen-address="+address)
+	o.must(c.Start())
+	o.Cleanup(func() { _ = c.Wait() }) // the end of the test has killed it
+
+	web := http.Client{Transport: &http.Transport{DialContext: o.dial, DisableKeepAlives: true}}
+	o.poll("Prometheus to scrape all hosts", func(context.Context) error {
+		response, err := web.Get("http://" + address + "/api/v1/targets")
+		if err != nil {
+			return err
+		}
+		defer response.Body.Close()
+
+		targets, err := io.ReadAll(response.Body)
+		if err == nil && strings.Count(string(targets), `"health":"up"`) < len(operator.Addresses) {
+			err = errors.New(string(targets))
+		}
+		return err
+	})
 }
 
 // costRun is a way to measure a failover.
@@ -59,9 +133,12 @@ type costRun struct {
 }
 
 // startBuild starts hosts with the "current" or the "baseline" build. The current command line drives both.
-func startBuild(t *testing.T, name string) *overload {
+func startBuild(t *testing.T, name string) *overload { return startBuildOn(t, name, []int{1, 1, 1}) }
+
+func startBuildOn(t *testing.T, name string, sites []int) *overload {
+	config := hosts.Config{Name: labName("pgctl-load"), Sites: sites}
 	if name == "current" {
-		return newOverload(t)
+		return newOverloadOn(t, config)
 	}
 
 	baseline := os.Getenv("PGCTL_LAB_BASELINE")
@@ -69,7 +146,7 @@ func startBuild(t *testing.T, name string) *overload {
 		t.Skip("PGCTL_LAB_BASELINE is not set")
 	}
 	t.Setenv("PGCTL_LAB_BINARY", baseline)
-	o := newOverload(t)
+	o := newOverloadOn(t, config)
 	o.binary = build(t, "cmd/pgctl")
 	return o
 }
@@ -83,7 +160,7 @@ func (o *overload) number(variable string, fallback int) int {
 // measureFailovers cuts the power of a host that has primaries and is not the Raft leader, ROUNDS times for each run.
 func (o *overload) measureFailovers(runs ...costRun) {
 	runs = slices.Repeat(runs, o.number("ROUNDS", 3))
-	for n, run := range runs {
+	for _, run := range runs {
 		leader, host := o.leaderAndOther()
 		if len(o.primariesOn(host)) == 0 { // there is only one cluster
 			o.pgctl("", "switchover", clusterNames(1)[0], "--to", o.shell(host, "ls /var/lib/pgctl/instances"), "--yes")
@@ -91,9 +168,7 @@ func (o *overload) measureFailovers(runs ...costRun) {
 		}
 
 		o.measureFailover(host, run)
-		if n < len(runs)-1 {
-			o.restoreHost(leader, host)
-		}
+		o.restoreHost(leader, host)
 	}
 }
 

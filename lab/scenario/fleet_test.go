@@ -114,7 +114,7 @@ func (o *overload) plainClusters() func(names []string) {
 // measureIdle logs what the hosts use once all clusters have come to rest.
 func (o *overload) measureIdle() {
 	o.must(harness.Sleep(o.Context(), idleSettleTime))
-	o.measureUse("idle")
+	o.measureUse("idle", 3)
 }
 
 // measureActive logs what the hosts use while each cluster commits a few rows.
@@ -126,7 +126,7 @@ func (o *overload) measureActive() {
 
 	before := o.ownWork()
 	began := time.Now()
-	o.measureUse("active")
+	o.measureUse("active", 3)
 	after := o.ownWork()
 	o.Logf("active, in %.0f s: pgctl's sessions and all short-lived backends %d ms; %d transactions in database postgres",
 		time.Since(began).Seconds(), after.cpuMs-before.cpuMs, after.transactions-before.transactions)
@@ -138,7 +138,7 @@ func (o *overload) measureStopped() {
 		o.pgctl("", "delete", cluster, "--confirm", cluster)
 	}
 	o.must(harness.Sleep(o.Context(), idleMeasureTime))
-	o.measureUse("stopped")
+	o.measureUse("stopped", 3)
 }
 
 // ownWorkScript prints the CPU time of pgctl's sessions and of the backends that have exited, in clock ticks, and the
@@ -167,11 +167,11 @@ func (o *overload) ownWork() (sum work) {
 	return sum
 }
 
-// measureUse logs what all hosts together use in each of three periods of idleMeasureTime.
-func (o *overload) measureUse(condition string) {
-	read := func() (sums [5]int64) {
+// measureUse logs what all hosts together use in each of some periods of idleMeasureTime.
+func (o *overload) measureUse(condition string, periods int) {
+	read := func() (sums [6]int64) {
 		for _, h := range o.lab.Hosts() {
-			for n, units := range []string{"pgctl", "pgctl*-guard", "*-postgres*"} {
+			for n, units := range []string{"pgctl", "pgctl*-guard", "*-postgres*", "pgctl-pooler*"} {
 				cpu, err := o.lab.CPUTime(h, units)
 				o.must(err)
 				sums[n] += cpu.Milliseconds()
@@ -179,7 +179,7 @@ func (o *overload) measureUse(condition string) {
 			for n, counter := range []func(hosts.Host) (int64, error){o.lab.BytesSent, o.lab.BytesWritten} {
 				bytes, err := counter(h)
 				o.must(err)
-				sums[3+n] += bytes / 1000
+				sums[4+n] += bytes / 1000
 			}
 		}
 		return sums
@@ -187,15 +187,15 @@ func (o *overload) measureUse(condition string) {
 	for _, h := range o.lab.Hosts() {
 		o.shell(h, "sync -f /var/lib/pgctl")
 	}
-	for range 3 {
+	for range periods {
 		before := read()
 		o.must(harness.Sleep(o.Context(), idleMeasureTime))
 		used := read()
 		for n := range used {
 			used[n] -= before[n]
 		}
-		o.Logf("%s: daemons %d ms, guards %d ms, PostgreSQL %d ms, total %d ms; network %d kB, disk %d kB",
-			condition, used[0], used[1], used[2], used[0]+used[1]+used[2], used[3], used[4])
+		o.Logf("%s: daemons %d ms, guards %d ms, PostgreSQL %d ms, poolers %d ms, total %d ms; network %d kB, disk %d kB",
+			condition, used[0], used[1], used[2], used[3], used[0]+used[1]+used[2]+used[3], used[4], used[5])
 	}
 }
 

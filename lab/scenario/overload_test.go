@@ -87,6 +87,9 @@ type overload struct {
 	binary string
 	api    *client.Client
 	dir    string // for diagnostics
+
+	extraSpec string         // lines that create adds to each spec
+	route     api.DSNRequest // of the writers; zero for the list of hosts
 }
 
 func newOverload(t *testing.T) *overload {
@@ -173,7 +176,7 @@ func (o *overload) create(names []string) string {
 	o.Helper()
 	var manifests strings.Builder
 	for _, name := range names {
-		fmt.Fprintf(&manifests, overloadManifest, name)
+		fmt.Fprintf(&manifests, overloadManifest+o.extraSpec, name)
 	}
 	return o.pgctl(manifests.String(), "apply", "-f", "-")
 }
@@ -260,17 +263,28 @@ func (o *overload) dsn(cluster string) (dsn string) {
 		if err != nil {
 			return err
 		}
-		endpoints, err := o.api.Endpoints(ctx, cluster, api.Target{User: "app", Database: "app"}, client.ReadOptions{})
+		uri, err := o.uri(ctx, cluster)
 		if err != nil {
 			return err
 		}
-		u, err := url.Parse(endpoints.ReadWrite.URI)
+		u, err := url.Parse(uri)
 		o.must(err)
 		u.User = url.UserPassword("app", password.Password)
 		dsn = u.String()
 		return nil
 	})
 	return dsn
+}
+
+func (o *overload) uri(ctx context.Context, cluster string) (string, error) {
+	request := o.route
+	request.Target = api.Target{User: "app", Database: "app"}
+	if request.Via == "" {
+		endpoints, err := o.api.Endpoints(ctx, cluster, request.Target, client.ReadOptions{})
+		return endpoints.ReadWrite.URI, err
+	}
+	routed, err := o.api.DSN(ctx, cluster, request)
+	return routed.DSN, err
 }
 
 func (o *overload) startWriter(cluster string, config writer.Config) (w *writer.Writer) {
