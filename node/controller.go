@@ -133,6 +133,9 @@ func (c *controller) evaluate(ctx context.Context, state State, cluster model.Cl
 	}
 	if !hasLeadership || cluster.Deleted != nil || cluster.IsHalted() {
 		c.abandonRollout(ctx, state, cluster.Name)
+		if cluster.Deleted != nil && cluster.Deleted.Keep > time.Minute { // the sweep notices the end of that
+			delete(c.queue.active, cluster.Name)
+		}
 		return
 	}
 
