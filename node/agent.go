@@ -82,6 +82,7 @@ type agent struct {
 	report      ha.Report
 	observed    Observation
 	pace        ha.Pace
+	resumed     chan struct{} // closed when the pace is no longer ha.Stopped; nil while it is not
 	publishedAt time.Duration // of report
 	refresh     chan struct{} // see serveRefresh; nil unless a request waits for the next observation
 	port        portState
@@ -268,6 +269,7 @@ func (a *agent) watchPostmaster(ctx context.Context) {
 		if a.manager.AwaitExit(ctx) {
 			notify(a.wake)
 		}
+		a.waitWhileStopped(ctx)
 		sleep(ctx, a.node.untilNext(exitWatchInterval), nil)
 	}
 }
@@ -308,8 +310,7 @@ func (a *agent) iterate(ctx context.Context) time.Duration {
 		Cluster:     cluster,
 		Hosts:       hosts,
 		LeaseExpiry: a.node.leaseExpiry(a.self.Cluster, leadership.Epoch),
-		Unchanged:   observed.Unchanged,
-		Idle:        observed.Idle,
+		Evidence:    ha.Evidence{Unchanged: observed.Unchanged, Idle: observed.Idle},
 		Notify:      func() { notify(a.wake) },
 	}
 	if len(steps) == 0 || queued != "" {
@@ -367,7 +368,7 @@ func (a *agent) observe(ctx context.Context, l model.Leadership) Observation {
 	mayBeCutOff := a.observed.Primary && a.node.storeAge() > ha.MaxStoreAge // only this goroutine writes a.observed
 	waiting := a.waiting && mayAwaitChange(&l, a.observed.Primary)
 	switch {
-	case a.resting && l.Phase == model.Steady && l.NextRule == nil && !mayBeCutOff,
+	case a.resting && l.Phase.Stable() && l.NextRule == nil && !mayBeCutOff,
 		a.resting && waiting && l.Phase == model.Recruiting: // a standby that was streaming can only be told to detach
 		observe = a.manager.ObserveIdle
 	case waiting:
@@ -442,7 +443,7 @@ func (a *agent) reconcileEvery(task *Task, now time.Duration) time.Duration {
 		a.storeIndex = index
 		a.storeChangedAt = now
 	}
-	if task.Idle && task.View.Leadership.Phase == model.Steady && now-a.storeChangedAt > idleReconcileInterval {
+	if task.Idle && task.View.Leadership.Phase.Stable() && now-a.storeChangedAt > idleReconcileInterval {
 		return idleReconcileInterval
 	}
 	return reconcileInterval
@@ -486,8 +487,7 @@ func (a *agent) maybeReconcile(task Task) {
 	select {
 	case result = <-a.requests:
 		task.Requested = true
-		task.Unchanged = false
-		task.Idle = false
+		task.Evidence = ha.Evidence{}
 	default:
 	}
 

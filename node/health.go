@@ -41,6 +41,7 @@ func (a *agent) runHealthChecks(ctx context.Context) {
 		a.mu.Unlock()
 
 		if !required && !diskOnly {
+			a.waitWhileStopped(ctx)
 			a.recordHealth(nil, false, last)
 			continue
 		}

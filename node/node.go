@@ -149,14 +149,20 @@ type Observation = ha.Observation
 // Task is a step together with the cluster state needed to execute it.
 type Task struct {
 	ha.Step
+	ha.Evidence
 	View        ha.InstanceView
 	Cluster     model.Cluster
 	Hosts       map[string]model.Host // hosts of the cluster's instances, by name
 	LeaseExpiry model.Instant         // end of the primary's lease; zero if it has none
 	Requested   bool                  // a user asked for this reconciliation, so it should postpone nothing
-	Unchanged   bool                  // no evidence calls for an audit; see ha.Observation.Unchanged
-	Idle        bool                  // and no WAL was written either
 	Notify      func()                // makes the agent observe and report before the step ends; may be nil
+}
+
+// IsOpenPrimary reports whether the instance is the primary of a steady cluster, and admits clients.
+func (t *Task) IsOpenPrimary() bool {
+	v := &t.View
+	leads := v.Leadership.Phase == model.Steady && v.Leadership.Primary == v.Self.Incarnation
+	return leads && v.Postgres.Primary && v.Postgres.Open
 }
 
 // An InstanceOpener returns the manager of the incarnation that an instance assigns to this host. A Node calls it from

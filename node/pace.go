@@ -5,7 +5,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
 )
 
@@ -22,6 +21,28 @@ func (a *agent) updatePace(v *ha.InstanceView, observed *Observation, working bo
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.pace = a.paceTracker.Update(v, observed, now-a.healthyAt, now)
+	switch {
+	case a.pace == ha.Stopped && a.resumed == nil:
+		a.resumed = make(chan struct{})
+	case a.pace != ha.Stopped && a.resumed != nil:
+		close(a.resumed)
+		a.resumed = nil
+	}
+}
+
+// waitWhileStopped returns once the pace is not ha.Stopped, or ctx is done.
+func (a *agent) waitWhileStopped(ctx context.Context) {
+	a.mu.Lock()
+	resumed := a.resumed
+	a.mu.Unlock()
+	if resumed == nil {
+		return
+	}
+
+	select {
+	case <-resumed:
+	case <-ctx.Done():
+	}
 }
 
 // awaitIteration waits until the instance is to be observed again. delay is the result of the last iteration. It
@@ -87,7 +108,7 @@ func (a *agent) seesSign() bool {
 // ha.CalmInterval old. It leaves out those on the hosts for which skip is true, and returns within refreshTimeout.
 func (n *Node) Refresh(ctx context.Context, cluster string, skip func(host string) bool) {
 	state := n.Store.State()
-	if l, _ := state.Leadership(cluster); l.Phase != model.Steady {
+	if l, _ := state.Leadership(cluster); !l.Phase.Stable() {
 		return
 	}
 

@@ -60,7 +60,7 @@ func textOf(t *testing.T, conn *pgx.Conn, sql string) (text string) {
 }
 
 // The budget of calm instances, whose application commits two rows a second and keeps sessions with long queries. A
-// feature that needs more must not ask for it on a timer; see node.Task.Unchanged.
+// feature that needs more must not ask for it on a timer; see ha.Need.
 func TestCalmClusterIsCheapAndLeavesNoTraces(t *testing.T) {
 	mainPath(t, "monitoring")
 	const (
@@ -129,6 +129,53 @@ func TestCalmClusterIsCheapAndLeavesNoTraces(t *testing.T) {
 	})
 }
 
+// A pooler and a publication need checks of their own, in the application's database too.
+func TestFeaturesOfCalmClusterLeaveFewTraces(t *testing.T) {
+	rareCase(t, "monitoring")
+	const (
+		name      = "featured"
+		window    = 30 * time.Second
+		maxLogins = 14 // to database postgres of the primary
+	)
+
+	applyWith := func(publications string) {
+		apply(t, withParameters(manifest(name, 2, "enableConnectionPooler: true",
+			"pgctl: {backup: {repository: none}, publications: {"+publications+"}}"), "wal_level: logical"))
+		waitHealthy(t, name, 1)
+	}
+	applyWith("")
+	if _, err := openApplication(t, dsn(t, name), "setup", 1).Exec(t.Context(),
+		"create table published (id int primary key)"); err != nil {
+		t.Fatal(err)
+	}
+	applyWith("declared: {database: app, tables: [published]}")
+
+	config := writer.Config{DSN: dsn(t, name), Connections: 1, Interval: 500 * time.Millisecond}
+	w, err := writer.Start(t.Context(), config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer w.Stop()
+
+	primary, _ := primaryOf(t, name)
+	conn := connectToApp(t, name, primary)
+	statements := connectAsAgent(t, name, primary)
+	eventuallyWithin(t, 8*window, "the primary stays within its budget", func() (bool, string) {
+		textOf(t, statements, "select count(*)::text from pg_stat_statements_reset()")
+		before := usageOf(t, conn)
+		time.Sleep(window)
+		logins := usageOf(t, conn).logins - before.logins
+		t.Logf("%d logins", logins)
+		return logins <= maxLogins, "see above"
+	})
+
+	checkOwnStatements(t, statements)
+	eventually(t, "the rate of commits is the application's", func() (bool, string) {
+		p := getJSON[pgview.Sample](t, "top", name).Postgres
+		return p != nil && p.Commits != nil && *p.Commits >= 1 && *p.Commits <= 3, toJSON(p)
+	})
+}
+
 func checkReplicationRows(t *testing.T, cluster string, instances map[string]*pgx.Conn) {
 	t.Helper()
 	const sql = `select coalesce(string_agg(split_part(application_name, '.', 2) || ' ' || state, ', '
@@ -149,7 +196,7 @@ func checkReplicationRows(t *testing.T, cluster string, instances map[string]*pg
 func checkOwnStatements(t *testing.T, conn *pgx.Conn) {
 	t.Helper()
 	const own = `select coalesce(string_agg(query, '; '), '') from pg_stat_statements
-		where userid::regrole::text like 'pgctl%' and query not like '%pg_stat_statements%'`
+		where userid::regrole::text ~ '^(pgctl|pooler)' and query not like '%pg_stat_statements%'`
 	if got := textOf(t, conn, own); got != "" {
 		t.Errorf("pg_stat_statements has statements of pgctl: %s", got)
 	}

@@ -71,14 +71,16 @@ func (t *PaceTracker) Update(v *InstanceView, o *Observation, healthCheckAge, no
 	return pace
 }
 
-// servesWell reports whether the instance is open and replicating in a steady cluster. A primary with a lease never
-// counts, since it must begin to stop in time.
+// servesWell reports whether the instance is open and replicating in a steady cluster or a standby cluster. A primary
+// with a lease never counts, since it must begin to stop in time.
 func servesWell(v *InstanceView, o *Observation) bool {
 	l := &v.Leadership
 	steady := l.Phase == model.Steady && l.Serving && l.NextRule == nil && o.Primary == (l.Primary == v.Self.Incarnation)
+	following := l.Phase == model.Following && !o.Primary
 	open := o.State == Running && o.Open && !o.Opening
 	troubled := o.Failure != "" || o.Frozen || o.DiskFull || o.DiskLevel != disk.Ample || o.SenderStarting
-	if !steady || !open || troubled {
+	settled := steady || following
+	if !settled || !open || troubled {
 		return false
 	}
 	if !o.Primary {

@@ -30,6 +30,7 @@ func TestPace(t *testing.T) {
 		"standby":          {[]func(*agent){asStandby}, ha.Calm},
 		"standby, cut off": {[]func(*agent){asStandby, cutOff}, ha.Calm},
 		"primary, cut off": {[]func(*agent){cutOff}, ha.Suspicious},
+		"standby cluster":  {[]func(*agent){asStandby, func(a *agent) { a.Leadership.Phase = model.Following }}, ha.Calm},
 		"no receiver":      {[]func(*agent){asStandby, func(a *agent) { a.seen.Receiver = "" }}, ha.Suspicious},
 		"no sender":        {[]func(*agent){func(a *agent) { a.seen.Senders = nil }}, ha.Suspicious},
 		"unknown sender":   {[]func(*agent){func(a *agent) { a.seen.SenderStarting = true }}, ha.Suspicious},

@@ -85,11 +85,12 @@ func (k *accessKeeper) Reconcile(ctx context.Context, task node.Task) error {
 	password, _ := k.secrets.known()
 	rotate := k.mayRotate(task)
 	outdated := password != k.password || (rotate && !k.rotated)
-	if task.Unchanged && k.checked != (roles.Version{}) && !outdated && k.now()-k.checkedAt < idleAuditInterval {
+	due := !task.Unchanged || k.isDue(needCatalogs, task.Evidence, k.checkedAt)
+	if !due && !outdated && k.checked != (roles.Version{}) {
 		return nil
 	}
 
-	version, err := k.pg.RolesVersion(ctx)
+	version, err := k.roles.get(ctx)
 	changed := false
 	if err == nil && (version != k.checked || outdated) {
 		changed, err = k.ensure(ctx, task, rotate)

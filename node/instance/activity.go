@@ -82,7 +82,8 @@ func (t *activityTracker) status(ctx context.Context, allowed reuse) (_ control.
 		return last, true, nil
 	}
 
-	seen, listed, err := t.query(ctx, &last, allowed == whileIdle && now-listedAt < idleAuditInterval)
+	brief := allowed == whileIdle && !t.isDue(needMinutely, ha.Evidence{}, listedAt)
+	seen, listed, err := t.query(ctx, &last, brief)
 	t.watch.Note(&seen)
 
 	t.mu.Lock()
@@ -190,6 +191,11 @@ func (t *activityTracker) unchanged() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.last.State == control.Running && t.now()-t.alteredAt >= unchangedAfter
+}
+
+// evidence returns the results of unchanged and idle.
+func (t *activityTracker) evidence() ha.Evidence {
+	return ha.Evidence{Unchanged: t.unchanged(), Idle: t.idle()}
 }
 
 // configLoadTime returns a value that changes with every reload.

@@ -99,7 +99,7 @@ func TestWaitingRecruitSeesChanges(t *testing.T) {
 }
 
 func TestOnlyRoutinePassesArePostponed(t *testing.T) {
-	const now = time.Hour
+	const now = time.Hour + routinePassInterval/2
 	for name, change := range map[string]func(*specReconciler, *node.Task){
 		"routine":         func(*specReconciler, *node.Task) {},
 		"evidence":        func(_ *specReconciler, task *node.Task) { task.Unchanged = false },
@@ -117,7 +117,7 @@ func TestOnlyRoutinePassesArePostponed(t *testing.T) {
 			inputIndex:  func(string) uint64 { return 0 },
 			succeededAt: now - time.Second,
 		}
-		task := &node.Task{Unchanged: true, View: ha.InstanceView{
+		task := &node.Task{Evidence: ha.Evidence{Unchanged: true}, View: ha.InstanceView{
 			Leadership: model.Leadership{Phase: model.Steady},
 			Postgres:   ha.PostgresStatus{Open: true, Receiver: "member"},
 		}}

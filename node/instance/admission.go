@@ -139,7 +139,7 @@ func (m *admissionMonitor) check(ctx context.Context, seen *control.Observation,
 
 	// That query reads all sessions and locks. It must have been prepared before a catalog is locked.
 	suspected := m.countArrival() && (!m.activity.unchanged() || m.activity.watch.LoginsWait())
-	if suspected || found.access.Lock.Catalog != "" || m.now()-m.lockedAt >= idleAuditInterval {
+	if suspected || found.access.Lock.Catalog != "" || m.isDue(needMinutely, ha.Evidence{}, m.lockedAt) {
 		m.lockedAt = m.now()
 		lock, err := m.pg.CatalogLock(ctx)
 		if err != nil {
@@ -187,13 +187,11 @@ func (m *admissionMonitor) checkSettings(ctx context.Context, seen *control.Obse
 	}
 
 	// A library is installed, and a DROP DATABASE is interrupted, without a new version.
-	interval := idleAuditInterval
+	need := needCatalogs
 	if found.loginBlocker != "" || found.invalidDatabases != "" {
-		interval = settleTime
-	} else if !m.activity.unchanged() {
-		interval = auditInterval
+		need = ha.Need{Subject: ha.Untraced, Within: settleTime}
 	}
-	due := now-m.auditedAt >= interval
+	due := m.isDue(need, m.activity.evidence(), m.auditedAt)
 	unchanged := now-m.changedAt > settleTime // a commit is visible a little after its WAL
 	if !due && (seen.InRecovery || unchanged || m.activity.unchanged()) {
 		return nil

@@ -11,6 +11,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/postgres/collation"
 )
 
@@ -90,11 +91,7 @@ func (k *collationKeeper) Reconcile(ctx context.Context, task node.Task) error {
 		})
 	}
 
-	interval := auditInterval
-	if task.Unchanged && !k.current().Mismatch {
-		interval = idleAuditInterval
-	}
-	report, ok := k.compare(ctx, interval)
+	report, ok := k.compare(ctx, task.Evidence)
 	inRole := status.Primary == (l.Primary == k.self.Incarnation) && (!status.Primary || status.Open)
 	if !ok || l.Phase != model.Steady || k.now() < k.due || !inRole {
 		return nil
@@ -119,9 +116,12 @@ func (k *collationKeeper) Reconcile(ctx context.Context, task node.Task) error {
 	return nil
 }
 
-// compare updates the report if that is older than interval. It returns false if PostgreSQL did not answer.
-func (k *collationKeeper) compare(ctx context.Context, interval time.Duration) (model.CollationReport, bool) {
-	if k.comparedAt != 0 && k.now()-k.comparedAt < interval {
+// compare updates the report if that is due. It returns false if PostgreSQL did not answer.
+func (k *collationKeeper) compare(ctx context.Context, evidence ha.Evidence) (model.CollationReport, bool) {
+	if k.current().Mismatch {
+		evidence = ha.Evidence{} // its repair leaves none
+	}
+	if !k.isDue(needCatalogs, evidence, k.comparedAt) {
 		return k.current(), true
 	}
 

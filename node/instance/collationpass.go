@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/postgres/collation"
 )
 
@@ -242,7 +243,7 @@ func (p *indexPass) examine(ctx, lasting context.Context) error {
 		if !i.BTree || p.now() < i.repeatAt {
 			continue
 		}
-		if r, _ := p.compare(lasting, auditInterval); !r.Mismatch || p.work.indexes == nil {
+		if r, _ := p.compare(lasting, ha.Evidence{}); !r.Mismatch || p.work.indexes == nil {
 			return nil // the primary has recorded this host's versions meanwhile
 		}
 

@@ -92,6 +92,7 @@ func newHeadroomMonitor(c *components, activity *activityTracker) *headroomMonit
 	}
 	m.runner = newBackgroundRunner(c.env, []BackgroundReconciler{{
 		Name:     "headroom",
+		Needs:    []ha.Need{needAlways},
 		Interval: headroomInterval,
 		Timeout:  time.Minute,
 		New:      func(model.Instance, *control.Handle) Reconciler { return m },
@@ -146,12 +147,8 @@ func (m *headroomMonitor) observeOpen(seen *control.Observation) {
 		m.due = m.due || process.Memory(seen.PID).Low()
 	}
 
-	interval := auditInterval
-	if m.activity.unchanged() {
-		interval = idleAuditInterval
-	}
 	current := m.usageOf(seen)
-	m.due = m.due || current != m.usage || m.now()-m.measuredAt >= interval
+	m.due = m.due || current != m.usage || m.isDue(needCatalogs, m.activity.evidence(), m.measuredAt)
 	m.usage = current
 
 	// The steps of an election, and the first moments of a new primary, need the agent's session.

@@ -73,6 +73,7 @@ type manager struct {
 	prober     *prober
 	executor   *executor
 	space      *spaceKeeper
+	roles      *rolesVersion
 	ordered    Reconciler
 	background *backgroundRunner
 }
@@ -123,6 +124,7 @@ func (m *manager) Reconcile(ctx context.Context, task node.Task) error {
 	if task.View.Postgres.NeedsWAL { // PostgreSQL does not accept connections yet
 		return nil
 	}
+	m.roles.expire()
 	m.background.startDue(task)
 	return m.ordered.Reconcile(ctx, task)
 }

@@ -113,7 +113,7 @@ func (r *logicalSlots) dropReplaced(
 	return owned, nil
 }
 
-// mayHaveSlots spares the many clusters without wal_level logical a connection every second.
+// mayHaveSlots spares the many clusters without wal_level logical a query with every reconciliation.
 func (r *logicalSlots) mayHaveSlots(parameters map[string]string) bool {
 	return config.LogicalDecodingEnabled(parameters) ||
 		(config.PermitsLogicalSlots(r.pg.Version.Major, parameters) && r.pg.HasLogicalSlotFiles())
@@ -256,7 +256,7 @@ func (r *logicalSlots) follow(
 
 	key := fmt.Sprint(epoch, before.settings.generation, v.recorded, v.eligible, slices.Sorted(maps.Keys(v.local)))
 	if up != nil && task.View.Postgres.Receiver == r.self.Incarnation.MemberName(epoch) && local.Enabled &&
-		(key != r.compared || r.now()-r.comparedAt >= slotInterval) {
+		(key != r.compared || r.isDue(needSlots, task.Evidence, r.comparedAt)) {
 		r.compared = key
 		r.comparedAt = r.now()
 		err = r.compare(ctx, &v, r.pg.Upstream(up.Host, up.Port, "pgctl-slots"), epoch, local.Free)

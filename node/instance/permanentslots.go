@@ -42,7 +42,7 @@ func (r *permanentSlots) Reconcile(ctx context.Context, task node.Task) error {
 	held := r.reverted != nil && r.reverted()
 	unchanged := r.revision == task.Cluster.Revision && r.epoch == l.Epoch && r.held == held
 	closedPrimary := observed.Primary && !observed.Open
-	recheckDue := len(declared) > 0 && r.now()-r.checkedAt >= slotInterval
+	recheckDue := len(declared) > 0 && r.isDue(needSlots, task.Evidence, r.checkedAt)
 	upToDate := unchanged && !recheckDue
 	if !settled || closedPrimary || upToDate {
 		return nil

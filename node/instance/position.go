@@ -24,12 +24,12 @@ type positionRecorder struct {
 
 // Reconcile takes a new sample and records the previous one if it has been flushed by now.
 func (r *positionRecorder) Reconcile(ctx context.Context, task node.Task) error {
-	now := r.now()
+	need := ha.Need{Subject: ha.Untraced, Within: positionInterval}
 	upToDate := task.Idle && r.sample == r.recorded && r.recorded.Known()
-	if now-r.sampledAt < positionInterval || upToDate {
+	if !r.isDue(need, task.Evidence, r.sampledAt) || upToDate {
 		return nil
 	}
-	r.sampledAt = now
+	r.sampledAt = r.now()
 
 	observed := task.View.Postgres
 	next := observed.Replayed

@@ -7,6 +7,7 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/postgres/control"
 )
 
@@ -30,7 +31,7 @@ func orderedReconcilers(deps Deps, c *components) Reconciler {
 	state := c.state
 	secrets := c.secrets
 	errs := &errorReporter{env: e}
-	pass := &reconcilePass{state: state, clock: e.now}
+	pass := &reconcilePass{env: e, state: state}
 
 	isStandby := func(t node.Task) bool { return !t.View.Postgres.Primary }
 	isSteadyPrimary := func(t node.Task) bool {
@@ -149,24 +150,25 @@ func (r *specReconciler) canSkip(task *node.Task, now time.Duration) bool {
 		return false
 	}
 
-	age := now - r.succeededAt
+	need := ha.Need{Subject: ha.Untraced, Within: routinePassInterval}
 	if task.Idle {
-		return age < idlePassInterval
+		need.Within = idlePassInterval
 	}
-	return task.Unchanged && isRoutine(task) && age < routinePassInterval
+	quiet := task.Idle || (task.Unchanged && isRoutine(task))
+	return quiet && !r.pass.timetable.IsDue(need, task.Evidence, r.succeededAt, now)
 }
 
 // isRoutine reports whether neither an operator, an election nor replication waits for the pass.
 func isRoutine(task *node.Task) bool {
 	observed := &task.View.Postgres
 	inService := observed.Open && (observed.Primary || observed.Receiver != "")
-	return !task.Requested && task.View.Leadership.Phase == model.Steady && inService
+	return !task.Requested && task.View.Leadership.Phase.Stable() && inService
 }
 
 // Reconcile applies the spec and runs the other reconcilers. A rejected spec does not hold them up and is reported
 // after they have succeeded.
 func (r *specReconciler) Reconcile(ctx context.Context, task node.Task) error {
-	now := r.pass.clock()
+	now := r.pass.now()
 	if r.canSkip(&task, now) {
 		return nil
 	}
@@ -193,17 +195,10 @@ func (r *specReconciler) Reconcile(ctx context.Context, task node.Task) error {
 	return nil
 }
 
-const (
-	// auditInterval is the time between the more expensive checks while the spec is unchanged.
-	auditInterval = 5 * time.Second
-	// idleAuditInterval replaces it for checks whose subject shows no sign of a change.
-	idleAuditInterval = time.Minute
-)
-
 // reconcilePass carries results from earlier to later reconcilers of one pass.
 type reconcilePass struct {
+	env
 	state *stateStore
-	clock func() time.Duration
 
 	generation uint64        // of the settingsStatus when the pass began
 	specLoaded bool          // PostgreSQL has loaded the current spec, as far as this pass has checked
@@ -214,19 +209,14 @@ type reconcilePass struct {
 
 // schedule makes this pass an audit if the spec is not fully in effect or the next one is due.
 func (p *reconcilePass) schedule(_ context.Context, task node.Task) error {
-	now := p.clock()
 	settings := p.state.snapshot().settings
 	// A restart can be pending for days, until the maintenance window opens.
 	p.outdated = settings.appliedRevision != task.Cluster.Revision || settings.limitsRaised ||
 		(len(settings.pendingRestart) > 0 && !settings.restartHeld && !task.Unchanged)
 
-	interval := auditInterval
-	if task.Unchanged {
-		interval = idleAuditInterval
-	}
-	p.audit = p.outdated || now-p.auditedAt >= interval
+	p.audit = p.outdated || p.isDue(needCatalogs, task.Evidence, p.auditedAt)
 	if p.audit {
-		p.auditedAt = now
+		p.auditedAt = p.now()
 	}
 	return nil
 }

@@ -67,7 +67,7 @@ func (r *roleReconciler) reconcile(ctx context.Context, task node.Task, spec rol
 		return nil
 	}
 
-	version, err := r.pg.RolesVersion(ctx) // before comparing, so that a concurrent change is seen by the next pass
+	version, err := r.roles.get(ctx) // before comparing, so that a concurrent change is seen by the next pass
 	if err != nil {
 		return err
 	}
@@ -144,6 +144,8 @@ func (r *roleReconciler) desired(spec model.ClusterSpec) roles.Spec {
 	maps.Copy(users, desired.Users)
 	if spec.Pooler.Enabled() {
 		users[spec.Pooler.User] = nil
+		// Its logging stays as it is: others can learn its password.
+		desired.Settings[spec.Pooler.User] = map[string]string{"pg_stat_statements.track": "none"}
 	}
 	if len(spec.Publications) > 0 { // policies do not filter the changes, so they must not filter the first copy
 		users[config.SubscriberRole] = []string{"REPLICATION", "BYPASSRLS"}

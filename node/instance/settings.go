@@ -121,7 +121,7 @@ func (a *settingsAuditor) Reconcile(ctx context.Context, _ node.Task) error {
 func (a *settingsAuditor) checkSettings(ctx context.Context, written *rendering, loaded bool) error {
 	load := a.activity.configLoadTime()
 	now := a.now()
-	if loaded && !a.pass.outdated && load == a.checkedLoad && now-a.checkedAt < idleAuditInterval {
+	if loaded && !a.pass.outdated && load == a.checkedLoad && !a.isDue(needMinutely, ha.Evidence{}, a.checkedAt) {
 		return nil
 	}
 

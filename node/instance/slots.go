@@ -88,13 +88,12 @@ func (m *slotManager) recordUpstreamError(err error) {
 	m.state.locked(func(st *protocolState) { st.settings.upstreamError = text })
 }
 
-// beginRound reports whether slotInterval has elapsed, and restarts the interval if so.
+// beginRound reports whether a round is due, and if so counts it as done.
 func (m *slotManager) beginRound() bool {
-	now := m.now()
-	if now-m.advancedAt < slotInterval {
+	if !m.isDue(needSlots, ha.Evidence{}, m.advancedAt) {
 		return false
 	}
-	m.advancedAt = now
+	m.advancedAt = m.now()
 	return true
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -46,19 +47,19 @@ type checksumMonitor struct {
 	env
 	apply func(context.Context, raftstore.Command) error
 
-	due      time.Duration
+	readAt   time.Duration
 	reported time.Time // the last failure that was recorded
 }
 
 // Reconcile looks at the statistics now and then. After a failure it tries again the next time.
 func (m *checksumMonitor) Reconcile(ctx context.Context, task node.Task) error {
-	const interval = 15 * time.Second
+	need := ha.Need{Subject: ha.Untraced, Within: 15 * time.Second}
 	self := task.View.Self
-	if m.now() < m.due || self.Damaged() {
+	if !m.isDue(need, task.Evidence, m.readAt) || self.Damaged() {
 		return nil
 	}
 
-	m.due = m.now() + interval
+	m.readAt = m.now()
 	last, err := m.pg.LastChecksumFailure(ctx)
 	if err != nil || last.Unix() == 0 || !last.After(m.reported) || !last.After(self.LastScrub().Finished) {
 		return nil //nolint:nilerr // nothing else depends on it

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/postgres/control"
 )
 
@@ -16,6 +17,8 @@ type env struct {
 	pg          *control.Instance
 	log         *slog.Logger
 	now         func() time.Duration
+	timetable   ha.Timetable
+	roles       *rolesVersion
 	recordEvent func(model.Event)
 	hooks       *Hooks
 }
@@ -91,7 +94,16 @@ func openComponents(deps Deps, self model.Instance, cluster model.Cluster) (*com
 		return nil, err
 	}
 
-	c.env = env{self: self, pg: pg, log: log, now: deps.Clock, recordEvent: deps.RecordEvent, hooks: &deps.Hooks}
+	c.env = env{
+		self:        self,
+		pg:          pg,
+		log:         log,
+		now:         deps.Clock,
+		timetable:   ha.TimetableOf(self.Incarnation),
+		roles:       &rolesVersion{read: pg.RolesVersion},
+		recordEvent: deps.RecordEvent,
+		hooks:       &deps.Hooks,
+	}
 	c.repairs = &repairReporter{env: c.env}
 	pg.OnRepair = c.repairs.add
 
@@ -299,6 +311,7 @@ func newManager(deps Deps, c *components) *manager {
 		config:     c.config,
 		prober:     &prober{env: c.env, space: c.space, state: c.state, admission: c.observer.admission},
 		space:      c.space,
+		roles:      c.roles,
 		ordered:    orderedReconcilers(deps, c),
 		background: newBackgroundRunner(c.env, backgroundReconcilers(deps, c)),
 	}

@@ -61,8 +61,12 @@ const logicalSlotsSQL = `with slots as materialized (select s.*, to_jsonb(s) j,
 		'End', case when pg_is_in_recovery() then pg_last_wal_replay_lsn() else pg_current_wal_flush_lsn() end,
 		'Free', current_setting('max_replication_slots')::int - count(*)) from slots`
 
-// LogicalSlots reads them on a connection of its own.
+// LogicalSlots is like LogicalSlotsNow. If that fails, as it may under load, it waits for a connection of its own.
 func (i *Instance) LogicalSlots(ctx context.Context) (slots LogicalSlots, err error) {
+	if current, err := i.LogicalSlotsNow(ctx); err == nil {
+		return current, nil
+	}
+
 	conn, err := i.Connect(ctx, "postgres")
 	if err != nil {
 		return slots, err

@@ -59,8 +59,12 @@ func (h *Handle) openProfile(ctx context.Context, database string, profile sessi
 // Connect opens a superuser session for changes that users requested. It has synchronous_commit on,
 // regardless of database defaults, and no timeouts. The caller must close it.
 func (h *Handle) Connect(ctx context.Context, database string) (*pgx.Conn, error) {
+	return h.connect(ctx, database, "0")
+}
+
+func (h *Handle) connect(ctx context.Context, database, lockTimeout string) (*pgx.Conn, error) {
 	return h.Open(ctx, "pgctl-agent", database, session.Settings{
-		"synchronous_commit": "on", "statement_timeout": "0", "lock_timeout": "0",
+		"synchronous_commit": "on", "statement_timeout": "0", "lock_timeout": lockTimeout,
 	})
 }
 
@@ -70,14 +74,12 @@ func (h *Handle) Connect(ctx context.Context, database string) (*pgx.Conn, error
 func (h *Handle) Alter(
 	ctx context.Context, database string, change func(*pgx.Conn) ([]string, error),
 ) (changes []string, err error) {
-	conn, err := h.Connect(ctx, database)
+	conn, err := h.connect(ctx, database, "2s")
 	if err != nil {
 		return nil, err
 	}
 
-	if _, err = conn.Exec(ctx, "set lock_timeout = '2s'"); err == nil {
-		changes, err = change(conn)
-	}
+	changes, err = change(conn)
 	return changes, errors.Join(err, conn.Close(ctx))
 }
 

@@ -124,8 +124,16 @@ func planPublication(name string, p model.Publication, tables []table) (statemen
 // Publish creates or corrects a publication, and returns the statements that it has run. It includes the
 // inheritance children of its tables. If a table cannot be published, it returns an error and publishes the others.
 func Publish(ctx context.Context, conn *pgx.Conn, name string, p model.Publication) ([]string, error) {
-	own, err := column[bool](ctx, conn,
-		"select (oid, pubname) in ("+ownPublications+") from pg_publication where pubname = $1", name)
+	var own []bool
+	var tables []table
+	err := pgx.BeginFunc(ctx, conn, func(pgx.Tx) (err error) { // each transaction counts as one of the application's
+		own, err = column[bool](ctx, conn,
+			"select (oid, pubname) in ("+ownPublications+") from pg_publication where pubname = $1", name)
+		if err == nil {
+			tables, err = records[table](ctx, conn, tablesSQL, name, p.Tables, GeneratedIdentityMajor)
+		}
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -133,10 +141,6 @@ func Publish(ctx context.Context, conn *pgx.Conn, name string, p model.Publicati
 		return nil, errTaken
 	}
 
-	tables, err := records[table](ctx, conn, tablesSQL, name, p.Tables, GeneratedIdentityMajor)
-	if err != nil {
-		return nil, err
-	}
 	statements, problems := planPublication(name, p, tables)
 	if len(own) == 0 { // the grant fails until the role exists, by which PublishingDatabases goes
 		statements = slices.Insert(statements, 0, "grant connect on database "+session.Quote(p.Database)+" to "+reader,

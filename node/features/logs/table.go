@@ -33,25 +33,16 @@ create foreign table public.postgres_log (
 // log_destination includes csvlog. It leaves an existing relation of that name alone.
 func TableReconciler() instance.BackgroundReconciler {
 	return instance.BackgroundReconciler{
-		Name: "log-table", Interval: time.Second, Timeout: time.Minute,
-		New: func(self model.Instance, pg *control.Handle) instance.Reconciler {
-			var checked uint64 // revision of the cluster
+		Name: "log-table", Interval: time.Second, Timeout: time.Minute, OnPrimary: true,
+		New: func(_ model.Instance, pg *control.Handle) instance.Reconciler {
 			return instance.ReconcilerFunc(func(ctx context.Context, task node.Task) error {
-				l := &task.View.Leadership
-				status := &task.View.Postgres
-				isOpenPrimary := status.Primary && status.Open && l.Primary == self.Incarnation && l.Phase == model.Steady
-				if checked == task.Cluster.Revision || !isOpenPrimary || task.Cluster.IsSubscriber() {
+				switch {
+				case !strings.Contains(strings.ToLower(parameter(task.Cluster, "log_destination")), "csvlog"):
 					return nil
+				case task.Cluster.IsSubscriber():
+					return instance.ErrUnsettled
 				}
-				if !strings.Contains(strings.ToLower(parameter(task.Cluster, "log_destination")), "csvlog") {
-					return nil
-				}
-
-				if err := ensureTable(ctx, pg); err != nil {
-					return err
-				}
-				checked = task.Cluster.Revision
-				return nil
+				return ensureTable(ctx, pg)
 			})
 		},
 	}

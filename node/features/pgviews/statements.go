@@ -7,6 +7,7 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/postgres/control"
 )
@@ -14,27 +15,18 @@ import (
 // StatementsReconciler creates the extension pg_stat_statements in database postgres once its library is loaded. It
 // does not while a logical copy is under way, which a change of the schema would end.
 func StatementsReconciler() instance.BackgroundReconciler {
-	const passesPerCheck = 300 // the library may come with a restart, long after the change of the manifest
 	return instance.BackgroundReconciler{
-		Name: "statements-extension", Interval: time.Second, Timeout: time.Minute,
-		New: func(self model.Instance, pg *control.Handle) instance.Reconciler {
+		Name: "statements-extension", Interval: time.Second, Timeout: time.Minute, OnPrimary: true,
+		Needs: []ha.Need{{Subject: ha.Untraced, Within: 10 * time.Minute}}, // its package may be installed later
+		New: func(_ model.Instance, pg *control.Handle) instance.Reconciler {
 			var exists bool
-			var skip int
 			return instance.ReconcilerFunc(func(ctx context.Context, task node.Task) (err error) {
-				l := &task.View.Leadership
-				status := &task.View.Postgres
-				c := task.Cluster
-				isOpenPrimary := status.Primary && status.Open && l.Primary == self.Incarnation && l.Phase == model.Steady
-				if exists || !isOpenPrimary || c.IsSubscriber() || c.Status.Migration != nil {
-					return nil
-				}
-
-				skip--
-				if skip < 0 {
+				switch {
+				case exists:
+				case task.Cluster.IsSubscriber() || task.Cluster.Status.Migration != nil:
+					err = instance.ErrUnsettled
+				default:
 					exists, err = ensureExtension(ctx, pg)
-					if err == nil {
-						skip = passesPerCheck
-					}
 				}
 				return err
 			})

@@ -13,6 +13,7 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/postgres/pooler"
@@ -20,10 +21,6 @@ import (
 )
 
 const (
-	// databasesInterval is the time between searches for changes that were made with SQL.
-	databasesInterval = 5 * time.Second
-	// unchangedInterval replaces it without evidence of a change to roles or databases.
-	unchangedInterval = 30 * time.Second
 	// maxRechecks limits how many databases a search connects to only because they were written to.
 	maxRechecks = 10
 	// auditInterval is the time between checks of all databases.
@@ -35,6 +32,8 @@ const (
 func (m *Manager) LookupReconciler() instance.BackgroundReconciler {
 	return instance.BackgroundReconciler{
 		Name: "pooler-lookup", Interval: 200 * time.Millisecond, Timeout: time.Minute,
+		Needs:  []ha.Need{{Subject: ha.Catalogs, Within: 5 * time.Second}, {Subject: ha.Data, Within: 30 * time.Second}},
+		Inputs: func(cluster string) uint64 { return m.Store.State().Changed(raftstore.ClusterTopic(cluster)) },
 		New: func(self model.Instance, pg *control.Handle) instance.Reconciler {
 			return &lookup{Manager: m, self: self, pg: pg}
 		},
@@ -46,13 +45,9 @@ type lookup struct {
 	self model.Instance
 	pg   *control.Handle
 
-	applied    string           // the revision and epoch for which checked holds
-	checked    map[uint32]check // the databases that had the function, by OID
-	index      uint64           // of the cluster's last change at the previous run
-	searchedAt time.Duration
-	complete   bool // that search left nothing to watch
-	settled    bool // and the instance has been idle since
-	auditedAt  time.Duration
+	applied   string           // the revision and epoch for which checked holds
+	checked   map[uint32]check // the databases that had the function, by OID
+	auditedAt time.Duration
 }
 
 type check struct {
@@ -80,16 +75,6 @@ func (l *lookup) Reconcile(ctx context.Context, task node.Task) error {
 		l.applied = key
 		l.checked = map[uint32]check{}
 		l.auditedAt = now
-		l.index = 0
-	}
-	index := l.Store.State().Changed(raftstore.ClusterTopic(l.self.Cluster))
-	l.settled = l.settled && task.Idle
-	interval := databasesInterval
-	if task.Unchanged && l.complete {
-		interval = unchangedInterval
-	}
-	if index == l.index && !task.Requested && (l.settled || now-l.searchedAt < interval) {
-		return nil
 	}
 
 	var databases []database
@@ -110,16 +95,13 @@ func (l *lookup) Reconcile(ctx context.Context, task node.Task) error {
 
 	complete, installErr := l.install(ctx, spec, databases)
 	if err = errors.Join(err, installErr); err == nil && len(databases) == 0 {
-		return nil
+		return instance.ErrUnsettled
 	}
 
 	l.recordOutcome(l.self.Incarnation, errors.Join(err, checkLimits(databases)))
-	if err == nil {
-		limited := slices.ContainsFunc(databases, func(d database) bool { return d.Limit > 1 }) // sessions write no WAL
-		l.index = index
-		l.searchedAt = now
-		l.complete = complete && !limited
-		l.settled = task.Idle && l.complete
+	limited := slices.ContainsFunc(databases, func(d database) bool { return d.Limit > 1 }) // sessions leave no evidence
+	if err == nil && (limited || !complete) {
+		return instance.ErrUnsettled
 	}
 	return err
 }

@@ -16,14 +16,13 @@ import (
 	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/postgres/pubsub"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
 const (
-	// checkInterval is the time between passes while all is well and no cluster changes.
-	checkInterval = 5 * time.Second
 	// orphanGrace is the time that a subscriber has to drop its slot. Only it knows the slots of unfinished copies.
 	orphanGrace = time.Minute
 	// sessionTimeout bounds the work on one object. It exceeds the timeouts of statements.
@@ -42,8 +41,8 @@ type reconciler struct {
 	self model.Instance
 	pg   *control.Handle
 
-	cleaned  version // of which nothing undeclared is left
-	due      time.Duration
+	cleaned  version                     // of which nothing undeclared is left
+	urgent   bool                        // the current pass has found something that needs another soon
 	progress map[string]*pubsub.Progress // by subscription
 	orphans  map[string]time.Duration    // by slot: since when
 }
@@ -51,6 +50,15 @@ type reconciler struct {
 // Reconcile puts the trouble of a declared object into its report, so that it slows down no other. A standby only keeps
 // the credentials ready. If nothing is declared, it runs SQL once for each version.
 func (r *reconciler) Reconcile(ctx context.Context, task node.Task) error {
+	r.urgent = false
+	err := r.pass(ctx, task)
+	if err == nil && r.urgent {
+		return instance.ErrUnsettled
+	}
+	return err
+}
+
+func (r *reconciler) pass(ctx context.Context, task node.Task) error {
 	l := &task.View.Leadership
 	observed := &task.View.Postgres
 	state := r.Store.State()
@@ -59,20 +67,18 @@ func (r *reconciler) Reconcile(ctx context.Context, task node.Task) error {
 	current := version{c.Revision, l.Epoch, state.RevertedAt() != 0}
 	if !exists || c.Deleted != nil || l.Phase != model.Steady || observed.Primary != primary || !observed.Open {
 		r.reports.Delete(r.self.Incarnation)
-		r.due = 0
 		r.progress = nil
 		return nil
 	}
-	if r.cleaned == current && clock.SinceBoot() < r.due {
-		return nil
-	}
 
-	r.due = clock.SinceBoot() + checkInterval
 	var err error
 	if primary && !current.held {
 		err = r.dropOrphans(ctx, state, &c)
 	}
-	if r.cleaned == current && len(c.Spec.Publications)+len(c.Spec.Subscriptions) == 0 {
+	if r.cleaned == current && len(c.Spec.Subscriptions) == 0 {
+		if primary && len(c.Spec.Publications) > 0 {
+			r.store(r.publish(ctx, &c))
+		}
 		return err
 	}
 
@@ -87,6 +93,7 @@ func (r *reconciler) Reconcile(ctx context.Context, task node.Task) error {
 	})
 	if listErr != nil { // PostgreSQL is stopping or unwell, which the agent reports
 		r.reports.Delete(r.self.Incarnation)
+		r.urgent = true
 		return err
 	}
 
@@ -105,19 +112,26 @@ func (r *reconciler) Reconcile(ctx context.Context, task node.Task) error {
 		}
 	}
 
+	r.store(reports)
+
+	undeclared := func(e pubsub.Existing) bool { return !isDeclared(&c, e) }
+	if err = errors.Join(err, r.prune(&c, existing)); err == nil && !slices.ContainsFunc(existing, undeclared) {
+		r.cleaned = current
+	} else {
+		r.urgent = true
+	}
+	return err
+}
+
+// store makes reports the outcome of the current pass.
+func (r *reconciler) store(reports []model.PubSubReport) {
 	r.reports.Store(r.self.Incarnation, datedReports{reports, clock.SinceBoot()})
 	if len(reports) == 0 {
 		r.reports.Delete(r.self.Incarnation)
 	}
 	if slices.ContainsFunc(reports, func(r model.PubSubReport) bool { return r.State != model.PubSubActive }) {
-		r.due = 0
+		r.urgent = true
 	}
-
-	undeclared := func(e pubsub.Existing) bool { return !isDeclared(&c, e) }
-	if err = errors.Join(err, r.prune(&c, existing)); err == nil && !slices.ContainsFunc(existing, undeclared) {
-		r.cleaned = current
-	}
-	return err
 }
 
 func isDeclared(c *model.Cluster, e pubsub.Existing) bool {
@@ -303,7 +317,7 @@ func (r *reconciler) dropOrphans(ctx context.Context, state *raftstore.State, c 
 			}
 		}
 		if slot.Gap != "" {
-			r.due = 0 // the record must be gone before the subscription is declared again
+			r.urgent = true // the record must be gone before the subscription is declared again
 		}
 		if wanted {
 			continue

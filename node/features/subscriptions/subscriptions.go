@@ -11,6 +11,7 @@ import (
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/postgres/config"
@@ -51,6 +52,7 @@ func (a *Agent) Reports(i model.Incarnation) []model.PubSubReport {
 func (a *Agent) Reconciler() instance.BackgroundReconciler {
 	return instance.BackgroundReconciler{
 		Name: "subscriptions", Interval: time.Second, Timeout: 15 * time.Minute,
+		Needs: []ha.Need{{Subject: ha.Untraced, Within: 5 * time.Second}},
 		New: func(self model.Instance, pg *control.Handle) instance.Reconciler {
 			return &reconciler{Agent: a, self: self, pg: pg}
 		},
