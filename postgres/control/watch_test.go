@@ -3,6 +3,7 @@ package control_test
 import (
 	"context"
 	"fmt"
+	"path/filepath"
 	"syscall"
 	"testing"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/control"
@@ -70,7 +72,8 @@ func TestWatchShowsWhatEndangersCommits(t *testing.T) {
 		}
 	}
 
-	p.exec("alter system set synchronous_standby_names = ''")
+	altered := []byte("synchronous_standby_names = ''\n") // ALTER SYSTEM is turned off from PostgreSQL 17 on
+	a.must(a.Files().WriteFile(filepath.Join(a.PGData(), "postgresql.auto.conf"), altered, durable.Options{}))
 	p.exec("select pg_reload_conf()")
 	eventually.True(t, "an altered synchronous_standby_names shows", w.Changed)
 	a.until("load it", func(o control.Observation) bool { return o.SyncNames == "" })
