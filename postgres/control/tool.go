@@ -68,11 +68,16 @@ func (h *Handle) runTool(
 	return stdout.String(), nil
 }
 
-// runSingleUser runs script, of less than 4 KiB, in single-user mode in the data directory dir. That loads whatever
-// libraries a superuser has configured, so it must have neither the daemon's priorities nor its OOM score.
+// runSingleUser runs script, of less than 4 KiB, in single-user mode in the data directory dir.
 func (i *Instance) runSingleUser(ctx context.Context, dir, script string, options ...string) error {
 	args := slices.Concat([]string{"--single", "-D", dir}, options, []string{"template1"})
-	cmd, err := i.toolCommand(ctx, dir, "postgres", args...)
+	return i.runConfined(ctx, dir, script, args...)
+}
+
+// runConfined runs postgres in dir so far that it loads whatever libraries a superuser has configured. It must
+// therefore have neither the daemon's priorities nor its OOM score.
+func (h *Handle) runConfined(ctx context.Context, dir, script string, args ...string) error {
+	cmd, err := h.toolCommand(ctx, dir, "postgres", args...)
 	if err != nil {
 		return err
 	}

@@ -125,6 +125,23 @@ func (f Files) CanReflink(dir string) bool {
 	return f.do("reflink", dir, func() error { return f.pinDir(dir, tryReflink) }) == nil
 }
 
+// MayCreateIn fails if the user may not create a file in dir, or if that does not exist. It leaves nothing behind. A lack
+// of space is no error, nor is a file system that cannot tell.
+func (f Files) MayCreateIn(dir string) error {
+	return f.do("create a file in", dir, func() error { return f.pinDir(dir, tryCreate) })
+}
+
+func tryCreate(dir string) error {
+	fd, err := unix.Open(dir, unix.O_TMPFILE|unix.O_WRONLY|unix.O_CLOEXEC, 0o600)
+	switch {
+	case err == nil:
+		return unix.Close(fd)
+	case errors.Is(err, fs.ErrPermission), errors.Is(err, fs.ErrNotExist), errors.Is(err, unix.EROFS):
+		return err
+	}
+	return nil
+}
+
 func tryReflink(dir string) error {
 	var files [2]int
 	for i := range files {

@@ -24,6 +24,7 @@ import (
 // agentFiles are patterns for the state and the repositories' credentials in the directory of an incarnation.
 var agentFiles = []string{
 	"*.json", "changes-cache", "check", "closed", "config-check", "origin*", "probe", "repository*",
+	"start-check-*",
 }
 
 // Check returns model.CodeRefused if MoveOut or Start would fail for a reason that it can foresee. It changes nothing.
