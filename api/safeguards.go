@@ -18,12 +18,14 @@ type KitRequest struct {
 	Digests []string `json:"digests"`
 }
 
-// InstallationStatus tells whether the installation could be recovered after a total loss.
+// InstallationStatus is the health of what belongs to no cluster: the Raft group, the hosts, and the means to recover
+// from a total loss.
 type InstallationStatus struct {
 	Health       Level     `json:"health"`
 	Snapshots    string    `json:"snapshots"`             // one phrase, with the age of the newest
 	LastSnapshot time.Time `json:"lastSnapshot,omitzero"` // in the current repository
 	KitWritten   time.Time `json:"kitWritten,omitzero"`   // when pgctl system kit last succeeded
-	Problems     []Problem `json:"problems"`
-	Notes        []string  `json:"notes,omitempty"` // advice that does not affect Health
+	Problems     []Problem `json:"problems"`              // worst first
+	Notes        []string  `json:"notes,omitempty"`       // advice that does not affect Health
+	Partial      string    `json:"partial,omitempty"`     // see ClusterStatus
 }

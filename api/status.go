@@ -17,9 +17,13 @@ const (
 	LevelCreating Level = "creating" // new and not writable yet, with no sign of a failure
 	LevelDown     Level = "down"     // a new client cannot log in and commit
 	LevelStopped  Level = "stopped"  // deleted or scaled to zero
+
+	// LevelWarning is only for problems, and leaves the health as it is: the trouble is the application's own, or has
+	// not affected anything yet.
+	LevelWarning Level = "warning"
 )
 
-// Levels lists all, worst first.
+// Levels lists all that a cluster can have, worst first.
 var Levels = []Level{LevelDown, LevelCreating, LevelDegraded, LevelHealthy, LevelStopped}
 
 // Statuses is the response to GET /v1/status.
@@ -28,12 +32,15 @@ type Statuses struct {
 	Clusters []ClusterStatus `json:"clusters" output:"items"` // worst first, then by name
 
 	Installation *InstallationStatus `json:"installation,omitempty"` // absent for a caller that is restricted to a team
+	Raft         []Problem           `json:"raft,omitempty"`         // see StatusResponse; Installation has them too
 }
 
 // StatusResponse is the response to GET /v1/clusters/{name}/status.
 type StatusResponse struct {
 	Meta
 	ClusterStatus
+	// Raft lists the problems of the Raft group. With one, no cluster is ready for every failure.
+	Raft []Problem `json:"raft,omitempty"`
 }
 
 // ClusterStatus is the health of a cluster.
@@ -50,6 +57,11 @@ type ClusterStatus struct {
 	NoHeartbeats bool        `json:"noHeartbeats,omitempty"` // based on the replicated state only
 	Deleted      bool        `json:"deleted,omitempty"`
 	Notes        []string    `json:"notes,omitempty"` // facts that deserve attention but do not affect Health
+
+	// Waiting is what the failover controller waits for, in its own words. It is set only while something is wrong.
+	Waiting string `json:"waiting,omitempty"`
+	// Partial says why this is not the view of the Raft leader. Such a status advises nothing that risks data.
+	Partial string `json:"partial,omitempty"`
 
 	// Activity lists the passing effects of planned work, such as a switchover. They do not affect Health, and move to
 	// Problems if the work takes too long.
@@ -96,11 +108,15 @@ func (c ClusterStatus) WithoutWarnings() ClusterStatus {
 	return c
 }
 
-// Problem is one reason why a cluster is not healthy.
+// Problem is something that is wrong with a cluster, a host or the installation.
 type Problem struct {
 	Code model.ProblemCode `json:"code"`
+	// Severity is that of its events and alerts. Metrics and Alertmanager call an error critical.
+	Severity model.Severity `json:"severity"`
+	// Subject tells the problems of the installation apart that have one code and no Host, such as those of two tokens.
+	Subject string `json:"subject,omitempty"`
 
-	Level      Level         `json:"level"` // resulting health of the cluster
+	Level      Level         `json:"level"` // resulting health, or LevelWarning
 	Message    string        `json:"message"`
 	Reason     string        `json:"reason,omitempty"`
 	Instance   string        `json:"instance,omitempty"` // affected instance
@@ -118,12 +134,13 @@ type Problem struct {
 
 	Drift         bool `json:"drift,omitempty"`         // an instance's settings differ from the spec
 	NeedsOperator bool `json:"needsOperator,omitempty"` // waiting does not resolve it
+	RisksData     bool `json:"risksData,omitempty"`     // following Hint can lose commits
 	Deferred      bool `json:"deferred,omitempty"`      // nothing has failed; work awaits a person or its time
 	SilentHost    bool `json:"silentHost,omitempty"`    // Instance is not the primary, and Host has stopped reporting it
 }
 
 // IsWarning reports whether nothing has failed yet. Such a problem holds up no work, since that may be the remedy.
-func (p Problem) IsWarning() bool { return p.Concern == ConcernHeadroom }
+func (p Problem) IsWarning() bool { return p.Concern == ConcernHeadroom || p.Level == LevelWarning }
 
 // Concern tells whether a Problem keeps a manifest from being in effect.
 type Concern string
@@ -203,7 +220,7 @@ func (p Problem) asError(cluster string) error {
 
 // Outcome describes a cluster whose manifest is in effect.
 func (c ClusterStatus) Outcome() string {
-	if len(c.Problems) == 0 {
+	if len(c.Problems) == 0 || c.Problems[0].Level == LevelWarning {
 		return c.Summary
 	}
 	return "the change is in effect; apart from that, " + c.Summary

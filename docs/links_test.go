@@ -77,7 +77,8 @@ func TestEveryAlertHasARunbook(t *testing.T) {
 	}
 	for _, group := range file.Groups {
 		for _, rule := range group.Rules {
-			if _, ok := manual.Find(rule.Alert); !ok || rule.Annotations["runbook"] != "pgctl explain "+rule.Alert {
+			topic := strings.TrimPrefix(rule.Annotations["runbook"], "pgctl explain ")
+			if _, ok := manual.Find(rule.Alert); !ok || (topic != rule.Alert && topic != "{{ $labels.code }}") {
 				t.Errorf("alert %s needs an entry in the runbooks, and must name it", rule.Alert)
 			}
 		}

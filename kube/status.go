@@ -65,7 +65,7 @@ func (o outcome) status(progress string) status {
 	var message string
 	if err := o.err(); err != nil {
 		message = err.Error()
-	} else if len(o.health.Problems) > 0 {
+	} else if len(o.health.Problems) > 0 && o.health.Problems[0].Level != api.LevelWarning {
 		p := o.health.Problems[0]
 		message = strings.TrimSuffix(fmt.Sprintf("%s: %s: %s", o.health.Health, p.Message, p.Reason), ": ")
 	}

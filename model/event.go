@@ -48,6 +48,8 @@ type EventDetails struct {
 	// Cause is the part of the message that describes the fault, without what follows from it. It is for display only.
 	// outage.began, primary.failed, primary.slow and primary.stopped have it.
 	Cause string `json:"cause,omitempty"`
+	// Subject is the host or other thing that problem.began and problem.ended are about, if they name no cluster.
+	Subject string `json:"subject,omitempty"`
 	// Standbys names the instances that may acknowledge commits after rule.confirmed.
 	Standbys []string `json:"standbys,omitempty"`
 	// DivergedWAL is what wal.diverged reports, unless that WAL could not be read. In revert.repository, its From is
@@ -66,7 +68,7 @@ type EventDetails struct {
 
 // Size returns about how many bytes of text the details have.
 func (d EventDetails) Size() int {
-	size := len(d.Cause) + len(strings.Join(d.Standbys, ",")) + len(d.BackupOf) + len(d.Reached)
+	size := len(d.Cause) + len(d.Subject) + len(strings.Join(d.Standbys, ",")) + len(d.BackupOf) + len(d.Reached)
 	if d.DivergedWAL != nil {
 		size += len(d.DivergedWAL.Dir)
 	}
@@ -123,4 +125,12 @@ func (k EventKind) MarshalText() ([]byte, error) { return []byte(k.name), nil }
 func (k *EventKind) UnmarshalText(text []byte) error {
 	k.name = string(text)
 	return nil
+}
+
+// AlertLabel returns the value of the label severity in Prometheus and Alertmanager.
+func (s Severity) AlertLabel() string {
+	if s == SeverityError {
+		return "critical"
+	}
+	return string(s)
 }

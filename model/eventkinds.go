@@ -521,9 +521,9 @@ var (
 	EventLogsExportSkipped = declareEvent("logs.export.skipped",
 		"A log export has missed entries.")
 	EventProblemBegan = declareEvent("problem.began",
-		"A health problem has begun or worsened. It is recorded only for clusters that a webhook covers.")
+		"A problem of a cluster, a host or the installation has begun or worsened.")
 	EventProblemEnded = declareEvent("problem.ended",
-		"A health problem that was announced has ended.")
+		"A problem that was announced has ended.")
 	EventWebhookFailing = declareEvent("webhook.failing",
 		"Deliveries to a webhook keep failing.")
 	EventWebhookRecovered = declareEvent("webhook.recovered",

@@ -88,6 +88,7 @@ func (n *Node) runController(ctx context.Context) {
 			n.controllerLiveness.suspend() // pending proposals may take a while to fail
 			c.background.Wait()
 			n.failRequests()
+			n.waiting.Clear()
 			c = nil
 		}
 
@@ -120,6 +121,8 @@ func (c *controller) evaluate(ctx context.Context, state State, cluster model.Cl
 	leadership, hasLeadership := state.Leadership(cluster.Name)
 	c.queue.active[cluster.Name] = true // cleared below if there is nothing to do
 	delete(c.choices, cluster.Name)
+	var waiting string
+	defer func() { c.node.recordWait(cluster.Name, waiting) }()
 	c.queue.notePhase(cluster.Name, leadership.Phase, c.node.Clock())
 
 	if cluster.Status.Upgrade.In(model.UpgradeStopping) && cluster.Deleted == nil {
@@ -149,6 +152,7 @@ func (c *controller) evaluate(ctx context.Context, state State, cluster model.Cl
 	}
 
 	view, decision := c.decideWithPause(ctx, cluster, instances, c.view(state, cluster, instances, leadership, tracker))
+	waiting = decision.Waiting
 	c.reportRejection(cluster.Name, &decision)
 	if decision.Next == nil {
 		decision.Replace = append(decision.Replace, readyForReinit(leadership, view, instances)...)
@@ -393,6 +397,22 @@ func (n *Node) recordDecision(cluster string, v ha.View, d ha.Decision) {
 	if d.Next != nil || len(d.Replace) > 0 {
 		n.decisions[cluster] = DecisionRecord{v, d}
 	}
+}
+
+func (n *Node) recordWait(cluster, reason string) {
+	if reason == "" {
+		n.waiting.Delete(cluster)
+	} else {
+		n.waiting.Store(cluster, reason)
+	}
+}
+
+// Waiting returns the ha.Decision.Waiting of the controller's last look at a cluster. It returns "" unless this server
+// is the Raft leader.
+func (n *Node) Waiting(cluster string) string {
+	found, _ := n.waiting.Load(cluster)
+	reason, _ := found.(string)
+	return reason
 }
 
 // View returns the last decision with which this daemon changed the named cluster or, if there is none, the

@@ -218,6 +218,7 @@ type Node struct {
 	hurriedAgents     atomic.Int64     // see spreadPoll
 	massFailoverUntil atomic.Int64     // clock reading; see noteFailover
 	roles             roleTable
+	waiting           sync.Map                  // see Waiting; strings by cluster
 	resendReports     atomic.Bool               // a server has asked for the content of all reports
 	decoders          map[string]*reportDecoder // by host; owned by HandleHeartbeat
 	decoded           []ha.Report               // its buffer, of length 0

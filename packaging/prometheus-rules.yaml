@@ -2,8 +2,32 @@
 # Only the Raft leader reports on whole clusters, so those rules drop the label of the scrape target.
 # The annotation runbook is a command. Every daemon also serves that text, at https://HOST:7432/ui/help/ALERT.
 groups:
+  # These pass on every problem that pgctl status reports, with its code, severity and runbook.
+  - name: pgctl-problems
+    rules:
+      - alert: PgctlClusterProblem
+        expr: max by (cluster, team, code, severity) (pgctl_cluster_problems{severity="critical"}) > 0
+        for: 1m
+        annotations: &cluster
+          summary: "Cluster {{ $labels.cluster }} has the problem {{ $labels.code }}"
+          description: "Run: pgctl status {{ $labels.cluster }}"
+          runbook: "pgctl explain {{ $labels.code }}"
+      - alert: PgctlClusterProblem
+        expr: max by (cluster, team, code, severity) (pgctl_cluster_problems{severity!="critical"}) > 0
+        for: 5m
+        annotations: *cluster
+      - alert: PgctlInstallationProblem
+        expr: max by (subject, code, severity) (pgctl_installation_problems) > 0
+        for: 5m
+        annotations:
+          summary: "The installation has the problem {{ $labels.code }}{{ with $labels.subject }}: {{ . }}{{ end }}"
+          description: "Run: pgctl status"
+          runbook: "pgctl explain {{ $labels.code }}"
+
+  # The others are about what pgctl cannot say itself: its own silence, trends, and limits that are yours to adjust.
   - name: pgctl-clusters
     rules:
+      # An outage often changes its code, which would restart the wait of PgctlClusterProblem.
       - alert: PgctlClusterDown
         expr: max by (cluster, team) (pgctl_cluster_health{health="down"}) == 1
         for: 30s
@@ -12,14 +36,6 @@ groups:
           summary: "Cluster {{ $labels.cluster }} accepts no writes"
           description: "Run: pgctl status {{ $labels.cluster }}"
           runbook: pgctl explain PgctlClusterDown
-      - alert: PgctlClusterDegraded
-        expr: max by (cluster, team) (pgctl_cluster_health{health=~"degraded|creating"}) == 1
-        for: 15m
-        labels: {severity: warning}
-        annotations:
-          summary: "Cluster {{ $labels.cluster }} is degraded"
-          description: "Run: pgctl status {{ $labels.cluster }}"
-          runbook: pgctl explain PgctlClusterDegraded
       - alert: PgctlClustersAtRisk
         expr: count by (loss) (max by (cluster, loss) (pgctl_cluster_at_risk) == 1) > 0
         for: 30m
@@ -59,17 +75,6 @@ groups:
           summary: "The last backup of {{ $labels.cluster }} is {{ $value | humanizeDuration }} old"
           description: "Run: pgctl backup list {{ $labels.cluster }}"
           runbook: pgctl explain PgctlBackupOverdue
-      - alert: PgctlRecoveryWindowBehind
-        expr: >-
-          time() - max by (cluster, team, repository) (pgctl_cluster_recovery_window_end_timestamp_seconds)
-          > max by (cluster, team, repository) (pgctl_cluster_max_data_loss_seconds) + 120
-          unless on (cluster) pgctl_cluster_health{health="stopped"} == 1
-        for: 5m
-        labels: {severity: warning}
-        annotations:
-          summary: "The latest restorable time of {{ $labels.cluster }} is {{ $value | humanizeDuration }} ago"
-          description: "Run: pgctl status {{ $labels.cluster }}"
-          runbook: pgctl explain PgctlRecoveryWindowBehind
       - alert: PgctlRestoreUnproven
         expr: >-
           max by (cluster, team, repository) (pgctl_cluster_backups) > 0
@@ -89,49 +94,9 @@ groups:
           summary: "The background work {{ $labels.controller }} keeps failing on {{ $labels.instance }}"
           description: "Look for controller.failing in: pgctl events"
           runbook: pgctl explain PgctlControllerFailing
-      - alert: PgctlDiskFault
-        expr: max by (host) (pgctl_host_disk_fault) > 0
-        for: 1m
-        labels: {severity: warning}
-        annotations:
-          summary: "A disk of {{ $labels.host }} has stalled or failed"
-          description: "Run: pgctl doctor"
-          runbook: pgctl explain PgctlDiskFault
-      - alert: PgctlSnapshotsFailing
-        expr: max(pgctl_snapshot_failures) > 0
-        for: 30m
-        labels: {severity: warning}
-        annotations:
-          summary: The state of the installation is not being saved to its repository
-          description: "Run: pgctl events"
-          runbook: pgctl explain PgctlSnapshotsFailing
 
   - name: pgctl-instances
     rules:
-      - alert: PgctlConnectionsNearLimit
-        expr: sum without (state) (pgctl_instance_connections) / pgctl_instance_max_connections > 0.85
-        for: 5m
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.pg_instance }} uses {{ $value | humanizePercentage }} of max_connections"
-          description: "Run: pgctl top {{ $labels.pg_instance }} --all"
-          runbook: pgctl explain PgctlConnectionsNearLimit
-      - alert: PgctlMemoryLow
-        expr: pgctl_instance_memory_left_bytes < 64 * 1024 ^ 2
-        for: 5m
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.pg_instance }} has {{ $value | humanize1024 }}B of memory left"
-          description: "Run: pgctl top {{ $labels.pg_instance }}"
-          runbook: pgctl explain PgctlMemoryLow
-      - alert: PgctlSessionsBlocked
-        expr: pgctl_instance_blocked_sessions > 0 and pgctl_instance_oldest_transaction_seconds > 1
-        for: 5m
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $value }} sessions of {{ $labels.pg_instance }} wait for locks"
-          description: "Run: pgctl top {{ $labels.pg_instance }}"
-          runbook: pgctl explain PgctlSessionsBlocked
       - alert: PgctlLongTransaction
         expr: pgctl_instance_oldest_transaction_seconds > 3 * 3600
         labels: {severity: warning}
@@ -155,21 +120,6 @@ groups:
           summary: "Slot {{ $labels.slot }} of {{ $labels.pg_instance }} retains {{ $value | humanize1024 }}B of WAL"
           description: Restart its consumer, or drop the slot.
           runbook: pgctl explain PgctlInactiveSlot
-      - alert: PgctlWraparoundNear
-        expr: pgctl_instance_xids_left < 5e8 or pgctl_instance_multixacts_left < 5e8
-        labels: {severity: critical}
-        annotations:
-          summary: "{{ $labels.pg_instance }} has {{ $value | humanize }} IDs left until wraparound"
-          description: End old transactions, drop stale slots and run VACUUM.
-          runbook: pgctl explain PgctlWraparoundNear
-      - alert: PgctlDiskAlmostFull
-        expr: max by (host, mount) (pgctl_disk_low) == 1
-        for: 5m
-        labels: {severity: warning}
-        annotations:
-          summary: "Disk {{ $labels.mount }} on {{ $labels.host }} has used 90% of its bytes or inodes"
-          description: "Run: pgctl host show {{ $labels.host }}"
-          runbook: pgctl explain PgctlDiskAlmostFull
       - alert: PgctlDiskFillingUp
         expr: predict_linear(pgctl_instance_filesystem_free_bytes[30m], 3 * 3600) < 0
         for: 15m
@@ -189,12 +139,13 @@ groups:
           summary: "The daemon at {{ $labels.instance }} cannot be scraped"
           description: "Run: pgctl host list"
           runbook: pgctl explain PgctlDaemonDown
+      # The rules about clusters depend on the leader. This one also fires if no host answers, or the token has expired.
       - alert: PgctlNoRaftLeader
-        expr: max(pgctl_raft_is_leader) == 0
+        expr: absent(pgctl_raft_is_leader == 1)
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: There is no Raft leader, so no cluster can fail over
+          summary: No Raft leader reports, so clusters may be down unnoticed and unable to fail over
           description: "Run: pgctl system raft list"
           runbook: pgctl explain PgctlNoRaftLeader
       - alert: PgctlStateStale

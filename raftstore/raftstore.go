@@ -143,6 +143,7 @@ func Open(c Config) (*Store, error) {
 
 	s.loadEvidence()
 	s.transport.start()
+	s.start(s.watchContact)
 	s.start(s.trackLeadership, s.expediteElections, s.proposeBatches, s.deliverResults, s.announceCommits,
 		s.confirmReads, s.snapshotBySize, s.enforceRevocations, s.watchDisk, s.screenRequests, s.tendEvidence,
 		s.yieldToNewerLog,

@@ -53,6 +53,7 @@ type Store struct {
 	timeouts     raftTimeouts // as configured, before adjusting for latency
 	checkCluster func(*model.Cluster) error
 	secretKeys   atomic.Pointer[SecretKeys]
+	silent       silentServers
 	leaderTerm   atomic.Uint64 // term in which this server is leader and has caught up, or 0
 	changes      chan struct{}
 	rumors       chan struct{} // see onRumor
@@ -214,6 +215,9 @@ func (s *Store) Age() time.Duration {
 	return time.Since(s.raft.LastContact())
 }
 
+// Leaderless is like Age, but counts at most from when the store was opened.
+func (s *Store) Leaderless() time.Duration { return min(s.Age(), time.Since(s.started)) }
+
 // LeaderChanges returns a channel that is signaled when the result of IsLeader changes. It supports a single
 // receiver; others must use WatchLeader.
 func (s *Store) LeaderChanges() <-chan struct{} { return s.changes }
@@ -337,6 +341,8 @@ type ServerInfo struct {
 	Address     string `json:"address"` // host:port
 	Voter       bool   `json:"voter"`
 	Leader      bool   `json:"leader"`
+	// Silence is for how long it has not answered. Only the Raft leader knows that, once a request has failed.
+	Silence time.Duration `json:"-"`
 }
 
 // Servers returns the members of the Raft group. A server uses its own configuration; an agent queries a
@@ -357,6 +363,7 @@ func (s *Store) Servers() ([]ServerInfo, error) {
 		m.Address = s.transport.book.resolve(m.Address)
 		member := newServerInfo(m)
 		member.Leader = m.ID == leader
+		member.Silence = s.silent.of(m.ID, s.leaderTerm.Load())
 		all = append(all, member)
 	}
 	return all, nil

@@ -14,20 +14,17 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
-	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 )
-
-// serverHeartbeatTimeout is the heartbeat age at which a Raft server counts as unreachable.
-const serverHeartbeatTimeout = 5 * time.Second
 
 func statusCommand() *command {
 	return clientCommand(&command{
 		Name: "status", ArgsUsage: "[CLUSTER]", Usage: "show cluster health, problems and suggested fixes",
 		Description: withExamples(
 			"Exits with status 0 if healthy, 3 if degraded or being created, and 4 if down. The worst of the\n"+
-				"clusters shown decides; without a Raft quorum, none counts as healthy.",
+				"clusters shown decides, and none counts as healthy while a Raft server is missing. A warning\n"+
+				"changes nothing. Any daemon gives the view of the Raft leader, or says that its own is partial.",
 			"pgctl status",
 			"pgctl status --team acme",
 			"pgctl status shop -o json"),
@@ -45,6 +42,7 @@ func showStatus(ctx context.Context, s *session, args []string) error {
 	var list []api.ClusterStatus
 	var value any
 	var installation *api.InstallationStatus
+	var raft []api.Problem
 	if len(args) == 1 {
 		out, err := s.api.Status(ctx, args[0], client.ReadOptions{})
 		if err != nil {
@@ -52,6 +50,7 @@ func showStatus(ctx context.Context, s *session, args []string) error {
 		}
 		list = []api.ClusterStatus{out.ClusterStatus}
 		value = out
+		raft = out.Raft
 	} else {
 		out, err := s.statusesOf(ctx, s.String("team"))
 		if err != nil {
@@ -60,11 +59,16 @@ func showStatus(ctx context.Context, s *session, args []string) error {
 		list = out.Clusters
 		value = out
 		installation = out.Installation
+		raft = out.Raft
 	}
 
 	err := s.print(value, func(w io.Writer) {
+		printPartial(w, list, installation)
 		printStatus(w, list)
 		printInstallation(w, installation)
+		if installation == nil {
+			printRaft(w, raft)
+		}
 	})
 	if err != nil {
 		return err
@@ -74,11 +78,7 @@ func showStatus(ctx context.Context, s *session, args []string) error {
 	if installation != nil {
 		worst = installation.Health
 	}
-	if reason := s.checkQuorum(ctx); reason != "" {
-		worst = api.LevelDegraded
-		s.progressf("servers: degraded: %s; runbook: %s", reason, api.RunbookQuorum)
-	}
-	if s.noQuorum.Load() { // heartbeats can arrive although Raft does not work
+	if len(raft) > 0 || s.noQuorum.Load() {
 		worst = api.LevelDegraded
 	}
 	for _, c := range list {
@@ -118,48 +118,25 @@ func (s *session) statusesOf(ctx context.Context, team string) (api.Statuses, er
 	return out, nil
 }
 
-// checkQuorum returns why the Raft group has no quorum, or "" if it has one. It checks twice, because a
-// daemon that has just started has not received heartbeats yet.
-func (s *session) checkQuorum(ctx context.Context) (reason string) {
-	for range 2 {
-		out, err := s.api.Servers(ctx)
-		if err != nil && model.CodeOf(err) != model.CodeUnavailable {
-			return "" // the caller may lack permission to list servers
-		}
-		reason = quorumProblem(out)
-		if err != nil {
-			reason = "no server responds; failover is impossible without a quorum: " + model.Message(err)
-		}
-		if reason == "" || clock.Sleep(ctx, time.Second) != nil {
-			return ""
-		}
+// printPartial says if the status is not that of the Raft leader. i may be nil.
+func printPartial(w io.Writer, list []api.ClusterStatus, i *api.InstallationStatus) {
+	var reason string
+	if len(list) > 0 {
+		reason = list[0].Partial
+	} else if i != nil {
+		reason = i.Partial
 	}
-	return reason
+
+	if reason != "" {
+		fmt.Fprintf(w, "partial view: %s\n", reason)
+	}
 }
 
-// quorumProblem returns a message if no majority of the voters is reachable. It returns "" otherwise, and if
-// there is no heartbeat data.
-func quorumProblem(all api.Servers) string {
-	voters := 0
-	reachable := 0
-	known := false
-	for _, v := range all.Servers {
-		if v.Role == "joining" {
-			continue
-		}
-		known = known || v.LastContactMs != nil
-		voters++
-		heardFrom := v.LastContactMs != nil && *v.LastContactMs < serverHeartbeatTimeout.Milliseconds()
-		if v.Role == "leader" || heardFrom {
-			reachable++
-		}
+func printRaft(w io.Writer, problems []api.Problem) {
+	for _, p := range problems {
+		fmt.Fprintf(w, "\nservers: %s: %s\n", p.Level, p.Message)
+		printDiagnosis(w, p)
 	}
-
-	if 2*reachable > voters || !known {
-		return ""
-	}
-	return fmt.Sprintf("%d of %d are reachable; failover is impossible without a quorum (see pgctl system raft list)",
-		reachable, voters)
 }
 
 // printStatus prints each cluster's health. For several clusters it ends with totals, and explains an unreachable host
@@ -174,12 +151,15 @@ func printStatus(w io.Writer, list []api.ClusterStatus) {
 	for _, c := range list {
 		fmt.Fprintf(w, "%s: %s: %s\n", c.Name, c.Health, c.Summary)
 		for n, p := range c.Problems {
-			if n > 0 { // the first is the summary
-				fmt.Fprintf(w, "  %s: %s\n", p.Level, p.Message)
+			if n > 0 || p.Level == api.LevelWarning { // otherwise it is the summary
+				fmt.Fprintf(w, "  %s: %s\n", p.Level, untrusted.Line(p.Message))
 			}
 			if !several || !p.SilentHost {
 				printDiagnosis(w, p)
 			}
+		}
+		if c.Waiting != "" {
+			fmt.Fprintf(w, "  controller: %s\n", untrusted.Line(c.Waiting))
 		}
 		for _, p := range c.Activity {
 			fmt.Fprintf(w, "  in progress: %s\n", p.Message)
@@ -238,7 +218,7 @@ func printFullestDisk(w io.Writer, disks []api.InstanceDisk) {
 	}
 }
 
-// printInstallation prints the state of snapshots and of the recovery kit if it needs attention. i may be nil.
+// printInstallation prints the health of what belongs to no cluster, if it needs attention. i may be nil.
 func printInstallation(w io.Writer, i *api.InstallationStatus) {
 	if i == nil || len(i.Problems)+len(i.Notes) == 0 {
 		return

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/node/forward"
 	"github.com/pgctl/pgctl/node/identity"
@@ -43,8 +44,7 @@ type Deps struct {
 	Features   feature.Feature // all of them, joined
 	Live       Heartbeats
 	Parameters *ParameterValidator
-	// Refresh is node.Node.Refresh. It may be nil.
-	Refresh func(ctx context.Context, cluster string, skip func(host string) bool)
+	Node       *node.Node // may be nil
 }
 
 // Routes returns the core routes and those of d.Features. It uses nothing else in d until a request is served.
@@ -87,11 +87,14 @@ const (
 	methodPreview    = "preview-parameters"
 	methodLive       = "live"
 	methodParameters = "parameters"
+	methodStatus     = "status"
 )
 
 // Methods returns the peer RPCs that the backends of other daemons call.
-func Methods(live *Live, parameters *ParameterValidator) map[string]peer.Method {
+func Methods(d Deps, live *Live) map[string]peer.Method {
+	parameters := d.Parameters
 	return map[string]peer.Method{
+		methodStatus:     peer.Handle(peer.AnyHost, d.reporter().serve),
 		methodLive:       peer.Handle(peer.AnyHost, live.serve),
 		methodParameters: peer.Handle(peer.ServersOnly, parameters.serve),
 		methodPreview:    peer.Handle(peer.ServersOnly, parameters.servePreview),

@@ -85,7 +85,7 @@ func (h *handlers) getCluster(w http.ResponseWriter, r *http.Request) error {
 		c = manifest.Redact(c)
 	}
 
-	h.refresh(r.Context(), c.Name)
+	h.reporter().refresh(r.Context(), c.Name)
 	out, err := h.clusterDetail(view, c)
 	if err != nil {
 		return err

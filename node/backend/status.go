@@ -1,7 +1,6 @@
 package backend
 
 import (
-	"context"
 	"iter"
 	"net/http"
 	"net/url"
@@ -13,25 +12,36 @@ import (
 	"github.com/pgctl/pgctl/api/rebalance"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/placement"
+	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/health"
+	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
-// A Reporter works out the status of clusters. All fields are required.
+// A Reporter works out the status of clusters and of the installation. All fields except Node are required.
 type Reporter struct {
+	Host       string // of this daemon
+	Store      *raftstore.Store
+	Peers      *peer.Client
+	Node       *node.Node
 	HostStatus func() map[string]ha.HostStatus
 	LiveStatus func(cluster string) []api.LiveStatus
 	Features   *feature.Feature // all of them, joined
+
+	partial string // see api.ClusterStatus.Partial
 }
 
-func (h *handlers) reporter() Reporter {
-	return Reporter{HostStatus: h.Live.Hosts, LiveStatus: h.Live.Instances, Features: &h.Features}
+func (d *Deps) reporter() Reporter {
+	return Reporter{
+		Host: d.Config.Name, Store: d.Store, Peers: d.Peers, Node: d.Node,
+		HostStatus: d.Live.Hosts, LiveStatus: d.Live.Instances, Features: &d.Features,
+	}
 }
 
-// Statuses returns the health of the clusters in view, by name.
+// Statuses returns the health of the clusters in view, by name, as this daemon sees it.
 func (r Reporter) Statuses(view server.View) []api.ClusterStatus {
 	all := []api.ClusterStatus{}
 	for c := range view.Clusters() {
@@ -40,7 +50,7 @@ func (r Reporter) Statuses(view server.View) []api.ClusterStatus {
 	return all
 }
 
-// ClusterStatus returns the health of one cluster.
+// ClusterStatus returns the health of one cluster, as this daemon sees it.
 func (r Reporter) ClusterStatus(state *raftstore.State, c *model.Cluster) api.ClusterStatus {
 	instances := pointers(state.Instances(c.Name))
 	var drained []string
@@ -70,7 +80,14 @@ func (r Reporter) ClusterStatus(state *raftstore.State, c *model.Cluster) api.Cl
 		diskFaults[i.Host] = hosts[i.Host].DiskFaults
 	}
 
+	var waiting string
+	if r.Node != nil {
+		waiting = r.Node.Waiting(c.Name)
+	}
+
 	return health.Status(health.View{
+		Waiting:        waiting,
+		Partial:        r.partial,
 		Features:       r.Features.Health,
 		Outlook:        r.Features.Hooks.Outlook(state, hosts, c),
 		Bugs:           model.BugWarnings(used, c.Spec.Version),
@@ -161,59 +178,63 @@ func (h *handlers) getStatus(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	h.refresh(r.Context(), c.Name)
-	m := view.Meta
-	return server.WriteJSON(w, m, api.StatusResponse{Meta: m, ClusterStatus: h.reporter().ClusterStatus(view.State, c)})
+
+	report := h.reporter().report(r.Context(), view.State, statusRequest{Clusters: []string{c.Name}, Refresh: true})
+	if len(report.Clusters) == 0 {
+		return view.NotFound(c.Name)
+	}
+	out := api.StatusResponse{Meta: view.Meta, ClusterStatus: report.Clusters[0], Raft: report.raftProblems()}
+	return server.WriteJSON(w, out.Meta, out)
 }
 
-// refresh brings the heartbeat data of one cluster up to date. It waits for no host that is silent.
-func (h *handlers) refresh(ctx context.Context, cluster string) {
-	if h.Refresh == nil {
-		return
+// InstallationStatus returns the health of what belongs to no cluster, as this daemon sees it.
+func (r Reporter) InstallationStatus(state *raftstore.State) api.InstallationStatus {
+	hosts := r.HostStatus()
+	v := health.Installation{
+		Features:     r.Features.Health,
+		Found:        r.Features.Hooks.InstallationStatus(state, time.Now()),
+		NoHeartbeats: len(hosts) == 0,
+		Leaderless:   r.Store.Leaderless(),
+		Partial:      r.partial,
 	}
-	hosts := h.Live.Hosts()
-	h.Refresh(ctx, cluster, func(host string) bool {
-		status, heard := hosts[host]
-		return !heard || status.Age > ha.ContactTimeout
-	})
-}
-
-func (h *handlers) installationStatus(state *raftstore.State) *api.InstallationStatus {
-	status := h.Features.Hooks.InstallationStatus(state, time.Now())
-	for _, find := range h.Features.InstallationProblems {
-		status.Problems = append(status.Problems, find(state)...)
+	for _, find := range r.Features.InstallationProblems {
+		v.Found.Problems = append(v.Found.Problems, find(state)...)
 	}
 
-	hosts := h.Live.Hosts()
+	silences := map[string]time.Duration{}
+	if r.Store.IsLeader() {
+		servers, _ := r.Store.Servers() // without them, the heartbeats decide
+		for _, s := range servers {
+			silences[s.Name] = s.Silence
+		}
+	}
 	for host := range state.Hosts() {
-		isIdle := len(slices.Collect(state.InstancesOf(host.Name))) == 0
-		if host.Duplicate != "" && isIdle {
-			status.Problems = append(status.Problems, health.DuplicateProblem(&host))
-		}
-		for _, fault := range hosts[host.Name].DiskFaults {
-			unused := fault.Instance == "" && isIdle
-			if fault.Raft || unused { // otherwise its clusters say so
-				status.Problems = append(status.Problems, health.DiskProblem(host.Name, fault))
-			}
-		}
+		v.Hosts = append(v.Hosts, health.Host{
+			Host: host, Status: hosts[host.Name], Idle: isIdle(state, host.Name), RaftSilence: silences[host.Name],
+		})
 	}
+	return health.InstallationStatus(v)
+}
 
-	for _, p := range status.Problems {
-		if p.Level.Worse(status.Health) {
-			status.Health = p.Level
-		}
+func isIdle(state *raftstore.State, host string) bool {
+	for range state.InstancesOf(host) {
+		return false
 	}
-	return &status
+	return true
 }
 
 // listStatuses sends the health of all clusters, worst first.
 func (h *handlers) listStatuses(w http.ResponseWriter, r *http.Request, view server.View) error {
-	out := api.Statuses{Meta: view.Meta, Clusters: []api.ClusterStatus{}}
-	if r.URL.Query().Get("clusters") != "false" {
-		out.Clusters = h.reporter().Statuses(view)
+	var report Report
+	if r.URL.Query().Get("clusters") == "false" {
+		report = h.reporter().report(r.Context(), view.State, statusRequest{})
+	} else {
+		report = h.reporter().ReportOn(r.Context(), view)
 	}
+
+	out := api.Statuses{Meta: view.Meta, Clusters: report.Clusters, Raft: report.raftProblems()}
 	if server.CallerFrom(r.Context()).Team == "" {
-		out.Installation = h.installationStatus(view.State)
+		out.Installation = &report.Installation
 	}
 
 	slices.SortStableFunc(out.Clusters, func(a, b api.ClusterStatus) int {

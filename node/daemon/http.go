@@ -32,26 +32,7 @@ const (
 
 // httpServers returns the HTTPS server for the REST API and peer RPC and, if configured, the discovery server.
 func (d *daemon) httpServers() []*http.Server {
-	deps := backend.Deps{
-		Config:     d.config,
-		Version:    d.version,
-		Log:        d.log,
-		Units:      systemd.IsService(),
-		Store:      d.store,
-		Started:    d.started,
-		CaughtUp:   d.catchUp.isDone,
-		Controller: backend.LeaderController{Store: d.store, Node: d.node, Servers: d.servers},
-		Peers:      d.peers,
-		Servers:    d.servers,
-		Group:      d.group,
-		Live:       d.live,
-		Refresh:    d.node.Refresh,
-		Identity:   d.identity,
-		Verifier:   d.verifier,
-		Secrets:    d.secrets,
-		Features:   d.features,
-		Parameters: d.parameters,
-	}
+	deps := d.backendDeps()
 	options := backend.Options(deps)
 	options.People = d.features.Hooks.People
 	d.api = server.New(options)
@@ -144,4 +125,27 @@ func startHTTP(ctx context.Context, wg *sync.WaitGroup, s *http.Server, fail fun
 		}
 	})
 	return nil
+}
+
+func (d *daemon) backendDeps() backend.Deps {
+	return backend.Deps{
+		Config:     d.config,
+		Version:    d.version,
+		Log:        d.log,
+		Units:      systemd.IsService(),
+		Store:      d.store,
+		Started:    d.started,
+		CaughtUp:   d.catchUp.isDone,
+		Controller: backend.LeaderController{Store: d.store, Node: d.node, Servers: d.servers},
+		Peers:      d.peers,
+		Servers:    d.servers,
+		Group:      d.group,
+		Live:       d.live,
+		Node:       d.node,
+		Identity:   d.identity,
+		Verifier:   d.verifier,
+		Secrets:    d.secrets,
+		Features:   d.features,
+		Parameters: d.parameters,
+	}
 }

@@ -97,7 +97,7 @@ func (d *daemon) onLeader(c service.Controller) service.Service {
 func (d *daemon) peerMethods() map[string]peer.Method {
 	methods := d.node.Methods()
 	maps.Copy(methods, d.group.Methods())
-	maps.Copy(methods, backend.Methods(d.live, d.parameters))
+	maps.Copy(methods, backend.Methods(d.backendDeps(), d.live))
 	maps.Copy(methods, d.instanceTLS.Methods())
 
 	if d.config.Cluster.Server { // these need the secret key

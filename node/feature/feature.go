@@ -45,7 +45,8 @@ type Feature struct {
 	// ConfigInputs tell when the hooks that shape the configuration of instances have a new answer.
 	ConfigInputs []ChangedFunc
 
-	// InstallationProblems find those that belong to no cluster. They must be quick.
+	// InstallationProblems find those that belong to no cluster. Their codes must be declared in Health. They run for
+	// every status, usually on the Raft leader, and must be quick.
 	InstallationProblems []func(*raftstore.State) []api.Problem
 
 	Planner    Planner

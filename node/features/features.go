@@ -42,6 +42,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/ports"
 	"github.com/pgctl/pgctl/node/features/pprof"
 	"github.com/pgctl/pgctl/node/features/prewarm"
+	"github.com/pgctl/pgctl/node/features/problems"
 	"github.com/pgctl/pgctl/node/features/repositories"
 	"github.com/pgctl/pgctl/node/features/scrub"
 	"github.com/pgctl/pgctl/node/features/slots"
@@ -86,7 +87,10 @@ func All(env feature.Env, d Daemon) feature.Feature {
 
 	// What several features share.
 	env.Handover = handover.NewExchange(env.Config.Name, env.Store, env.Peers)
-	reporter := backend.Reporter{HostStatus: env.HostStatus, LiveStatus: env.LiveStatus, Features: &all}
+	reporter := backend.Reporter{
+		Host: env.Config.Name, Store: env.Store, Peers: env.Peers, Node: env.Node,
+		HostStatus: env.HostStatus, LiveStatus: env.LiveStatus, Features: &all,
+	}
 	storage := volumes.NewManager(env)
 	recounts := autovacuum.NewManager(env)
 	knownClients := clients.NewRegistry(env)
@@ -99,6 +103,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 		Scrapes:          &metrics.Scrapes{},
 		Controllers:      d.Controllers.Stats,
 		Statuses:         reporter.Statuses,
+		Installation:     reporter.InstallationStatus,
 		Recount:          recounts.Progress,
 		Risks:            predictor.Risks,
 		SnapshotFailures: snapshots.Failures,
@@ -130,7 +135,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 		changes.New(env, logReader),
 		disks.New(env, logReader),
 		dns.New(env),
-		doctor.New(env, reporter.Statuses, measured.Scrapes.Recent),
+		doctor.New(env, reporter.ReportOn, measured.Scrapes.Recent),
 		drop.New(env),
 		gitsync.New(env, d.API, d.Parameters.Prepare),
 		headroom.New(env),
@@ -147,6 +152,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 		poolers.New(env, d.Controllers, d.PgBouncerVersion, knownClients.NotePools),
 		prewarm.New(env),
 		pprof.New(env),
+		problems.New(env, reporter),
 		scrub.New(env),
 		slots.New(env),
 		storereverts.New(env),
@@ -154,7 +160,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 		ui.New(),
 		vip.New(env),
 		volumes.New(storage),
-		webhooks.New(env, reporter.ClusterStatus),
+		webhooks.New(env),
 		whatif.New(predictor),
 		builtIn(env),
 	)

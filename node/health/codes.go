@@ -50,7 +50,11 @@ var (
 	codeElectionBlocked = problems.Declare("election-blocked",
 		"No election is safe without instances that are unreachable.")
 	codeQuorumLost = problems.Declare("quorum-lost",
-		"The cluster is down, and no majority of the servers is reachable.")
+		"No majority of the Raft servers is reachable, so nothing can fail over.")
+	codeServerUnreachable = problems.Declare("raft-server-unreachable",
+		"A Raft server takes no part in decisions, so fewer hosts may be lost.")
+	codeHostUnreachable = problems.Declare("host-unreachable",
+		"A host that is not a Raft server sends no heartbeats.")
 	codeSwitchoverRunning = problems.Declare("switchover-running",
 		"A switchover is in progress.")
 	codePromotionRunning = problems.Declare("promotion-running",

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/ha"
 )
 
 // checkRecruiting reports an election in progress, and the instances it is waiting for.
@@ -44,6 +45,7 @@ func (h *Check) checkRecruiting() {
 		p.Reason = reason
 		p.WaitingFor = waitingFor
 		p.Hint = h.recoveryHint(waitingFor)
+		p.RisksData = true
 	}
 	h.Add(p)
 }
@@ -86,6 +88,7 @@ func (h *Check) checkPromoting() {
 		p.Hint = fmt.Sprintf("check the PostgreSQL log on host %s; no other instance is known to have every "+
 			"acknowledged commit; if it cannot be repaired, run "+
 			"pgctl failover %s --to INSTANCE --allow-data-loss", i.Host, h.Cluster.Name)
+		p.RisksData = true
 	}
 	h.Add(p)
 }
@@ -102,6 +105,7 @@ func (h *Check) checkUnknown() {
 		Message:    "the primary is unknown",
 		WaitingFor: h.refsExcept(""),
 		Reason:     "the replicated state was restored or recovered, so it may be older than the data",
+		RisksData:  true,
 	}
 
 	for _, incarnation := range h.available("") {
@@ -261,16 +265,15 @@ func (h *Check) streaming(rule model.SyncRule) []model.Incarnation {
 }
 
 // electionBlocker returns why the reachable incarnations cannot elect a primary and which instances are
-// needed, or "" if they can. It mirrors ha.HasQuorum: an election needs the sync rule's primary, or so many
-// of its standbys that the rest cannot have acknowledged a commit alone.
+// needed, or "" if they can. See ha.HasQuorum.
 func (h *Check) electionBlocker(reachable []model.Incarnation) (string, []api.InstanceRef) {
-	rule := h.Leadership.Rule
-	if h.Leadership.Joint != nil {
-		rule = *h.Leadership.Joint
-	}
+	rule := ha.ElectionRule(h.Leadership)
 	registered := func(id model.Incarnation) bool { return h.live[id].FailsafePrimary == rule.Primary }
-	if slices.Contains(reachable, rule.Primary) ||
-		(h.Leadership.Mode == model.Lease && slices.ContainsFunc(reachable, registered)) {
+	promises := ha.IncarnationSet{}
+	for _, incarnation := range reachable {
+		promises[incarnation] = true
+	}
+	if ha.HasQuorum(rule, promises) || (h.Leadership.Mode == model.Lease && slices.ContainsFunc(reachable, registered)) {
 		return "", nil
 	}
 
@@ -288,9 +291,6 @@ func (h *Check) electionBlocker(reachable []model.Incarnation) (string, []api.In
 
 	absent := without(rule.Standbys, reachable)
 	need := len(absent) + len(rule.Lost) - rule.Acks + 1
-	if need <= 0 {
-		return "", nil
-	}
 	if need > len(absent) {
 		return "too many instances that may hold acknowledged commits are lost; only " + primary + " has them all",
 			h.refs(rule.Primary)
@@ -299,18 +299,20 @@ func (h *Check) electionBlocker(reachable []model.Incarnation) (string, []api.In
 		primary, need, h.names(absent)), append(h.refs(rule.Primary), h.refs(absent...)...)
 }
 
-// failoverAdvice returns the instances that can resolve a failure of the primary, and a hint.
-func (h *Check) failoverAdvice(primary *model.Instance) ([]api.InstanceRef, string) {
-	if reason, waitingFor := h.electionBlocker(h.available(primary.Incarnation)); reason != "" {
-		refs := h.refs(primary.Incarnation)
-		return append(refs, without(waitingFor, refs)...), "no standby can be promoted: " + reason +
-			"; " + h.recoveryHint(waitingFor)
+// adviseFailover completes p with the instances that can resolve a failure of the primary, and a hint.
+func (h *Check) adviseFailover(p *api.Problem, primary *model.Instance) {
+	p.WaitingFor = h.refs(primary.Incarnation)
+	switch reason, needed := h.electionBlocker(h.available(primary.Incarnation)); {
+	case reason != "":
+		p.WaitingFor = append(p.WaitingFor, without(needed, p.WaitingFor)...)
+		p.Hint = "no standby can be promoted: " + reason + "; " + h.recoveryHint(needed)
+		p.RisksData = true
+	case h.Leadership.Paused:
+		p.Hint = "automatic failover is paused: pgctl failover " + h.Cluster.Name + " --to " + h.mostAdvanced()
+	default:
+		p.WaitingFor = h.refsExcept("")
+		p.Hint = "wait for automatic failover"
 	}
-	if h.Leadership.Paused {
-		return h.refs(primary.Incarnation),
-			"automatic failover is paused: pgctl failover " + h.Cluster.Name + " --to " + h.mostAdvanced()
-	}
-	return h.refsExcept(""), "wait for automatic failover"
 }
 
 // recoveryHint suggests starting the hosts of refs, or else accepting data loss.

@@ -27,6 +27,9 @@ type View struct {
 	Unplaced     string   // why further instances fit on no host, if known
 	NoHeartbeats bool     // the daemon has no heartbeat data; only the replicated state is checked
 
+	Waiting string // the ha.Decision.Waiting of the failover controller, if that runs in this daemon
+	Partial string // see api.ClusterStatus
+
 	// Disks has what the hosts of Instances have last reported, by host. It includes the names of other teams.
 	Disks map[string][]model.DiskUsage
 
@@ -61,7 +64,7 @@ func Status(v View) api.ClusterStatus {
 		h.live[l.Incarnation] = l
 	}
 
-	status := api.ClusterStatus{Name: v.Cluster.Name, NoHeartbeats: v.NoHeartbeats}
+	status := api.ClusterStatus{Name: v.Cluster.Name, NoHeartbeats: v.NoHeartbeats, Partial: v.Partial}
 	if l := v.Leadership; l != nil {
 		status.Epoch = l.Epoch
 		status.Phase = l.Phase
@@ -99,7 +102,7 @@ func Status(v View) api.ClusterStatus {
 	}
 
 	status.Collations = h.describeCollations()
-	status.Problems = append([]api.Problem{}, h.Problems...)
+	h.conclude(&status)
 
 	status.Notes = h.divergenceNotes()
 	for _, rules := range v.Features {
@@ -108,14 +111,32 @@ func Status(v View) api.ClusterStatus {
 		}
 	}
 	status.Notes = slices.Concat(status.Notes, h.collationNotes(), h.Bugs)
+	return status
+}
 
-	if len(h.Problems) > 0 {
+// conclude lists the problems in status, and derives its health from the worst.
+func (h *Check) conclude(status *api.ClusterStatus) {
+	if len(h.Problems) > 0 && h.Problems[0].Level != api.LevelWarning {
 		status.Health = h.Problems[0].Level
 		status.Summary = h.Problems[0].Message
+		status.Waiting = h.Waiting
 	} else if len(status.Activity) > 0 {
 		status.Summary = "planned work: " + status.Activity[0].Message
 	}
-	return status
+
+	for n := range status.Activity {
+		status.Activity[n].Severity = model.SeverityInfo
+	}
+	status.Problems = []api.Problem{}
+	for _, p := range h.Problems {
+		p.Severity = severityOf(&p, status.Health == api.LevelCreating)
+		if p.RisksData && h.Partial != "" {
+			p.Hint = "start what is down, and ask a daemon that reaches the Raft leader; it may know better"
+			p.Command = ""
+			p.RisksData = false
+		}
+		status.Problems = append(status.Problems, p)
+	}
 }
 
 func (h *Check) divergenceNotes() (notes []string) {
@@ -323,7 +344,7 @@ func (h *Check) checkPrimary(primary *model.Instance) {
 		p.Code = codePrimaryUnavailable
 		p.Message = "primary " + primary.Name + " is unavailable"
 		p.Reason = text
-		p.WaitingFor, p.Hint = h.failoverAdvice(primary)
+		h.adviseFailover(&p, primary)
 	case !live.Open && !h.Leadership.Serving:
 		h.explainFirstOpening(&p, primary)
 	case !live.Open:

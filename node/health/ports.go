@@ -50,8 +50,3 @@ func (h *Check) isReachableSuccessor(i *model.Instance) bool {
 	current := live.Streaming && !live.Lagging && !live.DiskFull && !h.Unreachable(i.Incarnation)
 	return eligible && current && live.PortError == ""
 }
-
-// IsPortProblem reports whether p is about a port that other hosts cannot connect to.
-func IsPortProblem(p api.Problem) bool {
-	return p.Code == codePrimaryPortUnreachable || p.Code == codeStandbyPortUnreachable
-}

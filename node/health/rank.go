@@ -34,14 +34,30 @@ func (h *Check) rank() {
 		}
 	}
 
-	order := func(p api.Problem) int {
-		n := 2 * slices.Index(api.Levels, p.Level)
-		if p.RootCause {
-			return n
-		}
-		return n + 1
-	}
 	slices.SortStableFunc(h.Problems, func(a, b api.Problem) int { return cmp.Compare(order(a), order(b)) })
+}
+
+// levels lists those of problems, worst first.
+var levels = append(slices.Clone(api.Levels), api.LevelWarning)
+
+// order returns the rank of a problem; the worst has the lowest.
+func order(p api.Problem) int {
+	n := 2 * slices.Index(levels, p.Level)
+	if p.RootCause {
+		return n
+	}
+	return n + 1
+}
+
+// severityOf returns api.Problem.Severity. creating is set for a cluster that has never had clients.
+func severityOf(p *api.Problem, creating bool) model.Severity {
+	switch {
+	case p.Level == api.LevelDown:
+		return model.SeverityError
+	case creating && !p.NeedsOperator:
+		return model.SeverityInfo
+	}
+	return model.SeverityWarning
 }
 
 // attribute raises cause to the level of its symptoms, and withdraws their guesses at a fix for its host.

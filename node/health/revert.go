@@ -30,7 +30,7 @@ func (h *Check) checkColdStart() bool {
 		p.Code = codePrimaryUnavailable
 		p.Message = "primary " + former.Name + " is unavailable"
 		p.Reason = text
-		p.WaitingFor, p.Hint = h.failoverAdvice(former)
+		h.adviseFailover(&p, former)
 	default:
 		return false
 	}
@@ -118,6 +118,7 @@ func (h *Check) explainBestCopy(p *api.Problem, r *model.Revert) {
 	}
 
 	p.Command = h.failoverCommand(best, !r.Lossless)
+	p.RisksData = !r.Lossless
 	p.Hint = "promote " + best + ", which has the WAL of all instances that answer"
 	if !r.Lossless {
 		p.Hint += "; commits that it had not received would be lost"
@@ -138,6 +139,7 @@ func (h *Check) silentInstances() []model.Incarnation {
 func (h *Check) explainRepositoryAhead(p *api.Problem, r *model.Revert) {
 	name := h.Cluster.Name
 	p.Code = codeRepositoryAhead
+	p.RisksData = true
 	p.Instance = ""
 	p.Message = "the repository has later WAL than any instance"
 	p.Reason = fmt.Sprintf("it ends at %s; %s", r.Archive, p.Reason)
@@ -161,6 +163,7 @@ func (h *Check) explainFork(p *api.Problem, r *model.Revert) {
 	best := h.name(r.Best)
 	other := h.name(r.Ahead[0].Incarnation)
 	p.Instance = other
+	p.RisksData = true
 	p.Message = fmt.Sprintf("%s has WAL up to %s, which %s lacks", other, r.Ahead[0].End, best)
 	p.Hint = fmt.Sprintf("choose a side with pgctl failover %s --to %s --allow-data-loss, or with --to %s; "+
 		"the data of the other is kept; to read it first, run %s",
@@ -178,6 +181,7 @@ func (h *Check) explainMissingCommits(p *api.Problem, i *model.Instance) {
 	p.Code = codeCommitsMissing
 	p.RootCause = true
 	p.NeedsOperator = true
+	p.RisksData = true
 	p.WaitingFor = nil
 	p.Message = i.Name + " has commits that the primary lacks"
 	p.Reason = fmt.Sprintf("hosts went back in time while it was away; only it has the WAL from %s", missing)

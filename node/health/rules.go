@@ -23,6 +23,15 @@ func (c *Catalog) Declare(code model.ProblemCode, meaning string) model.ProblemC
 	return code
 }
 
+// AllProblems returns the problems of this package and of features.
+func AllProblems(features []Rules) Catalog {
+	all := slices.Clone(problems)
+	for _, rules := range features {
+		all = append(all, rules.Problems...)
+	}
+	return all
+}
+
 // Runbook returns the command that explains a problem, or "" if c does not declare it.
 func (c *Catalog) Runbook(code model.ProblemCode) string {
 	if !slices.ContainsFunc(*c, func(k Kind) bool { return k.Code == code }) {
@@ -47,7 +56,8 @@ type Rules struct {
 type Checks map[Stage]func(*Check)
 
 // Stage decides for which clusters a check runs, and where its problems are listed. Problems are ordered by level,
-// then by api.Problem.RootCause, then by stage, then by feature. The first is the summary of the cluster.
+// then by api.Problem.RootCause, then by stage, then by feature. The first is the summary of the cluster, unless it is an
+// api.LevelWarning.
 type Stage int
 
 // The stages, in order. Those up to StageClients are for clusters that should be running. Leadership is not nil from

@@ -5,6 +5,7 @@ package membership
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"github.com/pgctl/pgctl/internal/clock"
@@ -115,4 +116,32 @@ func (c *Client) Reachable(ctx context.Context) (string, error) {
 			WithHint("run pgctl host list to see which hosts are servers")
 	}
 	return best.API, nil
+}
+
+// askTimeout bounds [AskLeader]. A leader that has been silent for that long is not asked.
+const askTimeout = 2 * time.Second
+
+// AskLeader calls a method that only reads on the Raft leader. Unlike [Client.WithLeader], it waits for no election: it
+// fails with CodeUnavailable within two seconds, and sooner if this host has lost contact with the leader meanwhile.
+func AskLeader(ctx context.Context, store *raftstore.Store, peers *peer.Client, method string, in, out any) error {
+	var leader leadership
+	if store.Age() < askTimeout {
+		leader = (&Client{Store: store}).currentLeader()
+	}
+	if leader.address == "" {
+		return model.Errorf(model.CodeUnavailable, "this host has no contact with a Raft leader")
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	defer cancel()
+	watching.Go(func() {
+		for clock.Sleep(ctx, 100*time.Millisecond) == nil {
+			if store.Age() > askTimeout || store.Term() != leader.term {
+				cancel()
+			}
+		}
+	})
+	return peers.CallIdempotent(ctx, leader.address, method, in, out)
 }

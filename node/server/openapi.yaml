@@ -3648,7 +3648,7 @@ components:
       required: [name, health, summary, problems]
       properties:
         name: {type: string}
-        health: {type: string, enum: [healthy, degraded, creating, down, stopped]}
+        health: {type: string, enum: [healthy, degraded, creating, down, stopped, warning]}
         summary: {type: string, description: one sentence}
         primary: {type: string}
         epoch: {type: integer}
@@ -3659,6 +3659,8 @@ components:
         noHeartbeats: {type: boolean, description: based on the replicated state only}
         deleted: {type: boolean}
         notes: {type: array, items: {type: string}, description: facts that deserve attention but do not affect `health`}
+        waiting: {type: string, description: '`waiting` is what the failover controller waits for, in its own words. It is set only while something is wrong.'}
+        partial: {type: string, description: '`partial` says why this is not the view of the Raft leader. Such a status advises nothing that risks data.'}
         activity: {type: array, items: {$ref: '#/components/schemas/Problem'}, description: '`activity` lists the passing effects of planned work, such as a switchover. They do not affect `health`, and move to `problems` if the work takes too long.'}
         recoveryWindows: {type: array, items: {$ref: '#/components/schemas/RecoveryWindow'}, description: '`recoveryWindows` are the periods of the current series of backups to which the cluster can be restored, oldest first. The end of the last one is the latest restorable time.'}
         secondRecoveryWindows: {type: array, items: {$ref: '#/components/schemas/RecoveryWindow'}, description: '`secondRecoveryWindows` are the same for its second repository.'}
@@ -3684,7 +3686,7 @@ components:
         instances: {type: integer, description: desired number}
         port: {type: integer}
         primary: {type: string, description: instance name; empty during an election}
-        health: {type: string, enum: [healthy, degraded, creating, down, stopped]}
+        health: {type: string, enum: [healthy, degraded, creating, down, stopped, warning]}
         summary: {type: string, description: one sentence}
         hosts: {type: array, items: {type: string}, description: sorted}
         deleted: {type: boolean}
@@ -4080,6 +4082,7 @@ components:
       description: EventDetails has facts from the message of an event as values. Each field belongs to the kinds that it names.
       properties:
         cause: {type: string, description: '`cause` is the part of the message that describes the fault, without what follows from it. It is for display only. outage.began, primary.failed, primary.slow and primary.stopped have it.'}
+        subject: {type: string, description: '`subject` is the host or other thing that problem.began and problem.ended are about, if they name no cluster.'}
         standbys: {type: array, items: {type: string}, description: '`standbys` names the instances that may acknowledge commits after rule.confirmed.'}
         divergedWAL: {$ref: '#/components/schemas/DivergedWAL', description: '`divergedWAL` is what wal.diverged reports, unless that WAL could not be read. In revert.repository, its From is the start of the segment with the fork.'}
         backupOf: {type: string, description: '`backupOf` names the cluster whose backup was used for backup.restored. It is empty for a live clone.'}
@@ -4467,15 +4470,16 @@ components:
         incidents: {type: array, items: {$ref: '#/components/schemas/Incident'}, description: oldest first}
     InstallationStatus:
       type: object
-      description: InstallationStatus tells whether the installation could be recovered after a total loss.
+      description: 'InstallationStatus is the health of what belongs to no cluster: the Raft group, the hosts, and the means to recover from a total loss.'
       required: [health, snapshots, problems]
       properties:
-        health: {type: string, enum: [healthy, degraded, creating, down, stopped]}
+        health: {type: string, enum: [healthy, degraded, creating, down, stopped, warning]}
         snapshots: {type: string, description: 'one phrase, with the age of the newest'}
         lastSnapshot: {type: string, format: date-time, description: in the current repository}
         kitWritten: {type: string, format: date-time, description: when pgctl system kit last succeeded}
-        problems: {type: array, items: {$ref: '#/components/schemas/Problem'}}
+        problems: {type: array, items: {$ref: '#/components/schemas/Problem'}, description: worst first}
         notes: {type: array, items: {type: string}, description: advice that does not affect `health`}
+        partial: {type: string, description: see ClusterStatus}
     Instance:
       type: object
       description: Instance assigns one PostgreSQL instance of a cluster to a host. `incarnation` identifies its data directory; a directory of any other incarnation is moved aside and never used.
@@ -5336,11 +5340,13 @@ components:
         io: {type: number}
     Problem:
       type: object
-      description: Problem is one reason why a cluster is not healthy.
-      required: [code, level, message]
+      description: Problem is something that is wrong with a cluster, a host or the installation.
+      required: [code, severity, level, message]
       properties:
         code: {type: string}
-        level: {type: string, enum: [healthy, degraded, creating, down, stopped], description: resulting health of the cluster}
+        severity: {type: string, enum: [info, warning, error], description: '`severity` is that of its events and alerts. Metrics and Alertmanager call an error critical.'}
+        subject: {type: string, description: '`subject` tells the problems of the installation apart that have one code and no `host`, such as those of two tokens.'}
+        level: {type: string, enum: [healthy, degraded, creating, down, stopped, warning], description: 'resulting health, or LevelWarning'}
         message: {type: string}
         reason: {type: string}
         instance: {type: string, description: affected instance}
@@ -5353,6 +5359,7 @@ components:
         rootCause: {type: boolean, description: '`rootCause` is true for a fault, such as a stalled disk, of which other problems may be mere symptoms.'}
         drift: {type: boolean, description: an instance's settings differ from the spec}
         needsOperator: {type: boolean, description: waiting does not resolve it}
+        risksData: {type: boolean, description: following `hint` can lose commits}
         deferred: {type: boolean, description: nothing has failed; work awaits a person or its time}
         silentHost: {type: boolean, description: '`instance` is not the primary, and `host` has stopped reporting it'}
     Process:
@@ -6027,7 +6034,7 @@ components:
         index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
         ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
         name: {type: string}
-        health: {type: string, enum: [healthy, degraded, creating, down, stopped]}
+        health: {type: string, enum: [healthy, degraded, creating, down, stopped, warning]}
         summary: {type: string, description: one sentence}
         primary: {type: string}
         epoch: {type: integer}
@@ -6038,6 +6045,8 @@ components:
         noHeartbeats: {type: boolean, description: based on the replicated state only}
         deleted: {type: boolean}
         notes: {type: array, items: {type: string}, description: facts that deserve attention but do not affect `health`}
+        waiting: {type: string, description: '`waiting` is what the failover controller waits for, in its own words. It is set only while something is wrong.'}
+        partial: {type: string, description: '`partial` says why this is not the view of the `raft` leader. Such a status advises nothing that risks data.'}
         activity: {type: array, items: {$ref: '#/components/schemas/Problem'}, description: '`activity` lists the passing effects of planned work, such as a switchover. They do not affect `health`, and move to `problems` if the work takes too long.'}
         recoveryWindows: {type: array, items: {$ref: '#/components/schemas/RecoveryWindow'}, description: '`recoveryWindows` are the periods of the current series of backups to which the cluster can be restored, oldest first. The end of the last one is the latest restorable time.'}
         secondRecoveryWindows: {type: array, items: {$ref: '#/components/schemas/RecoveryWindow'}, description: '`secondRecoveryWindows` are the same for its second repository.'}
@@ -6052,6 +6061,7 @@ components:
         operations: {type: array, items: {$ref: '#/components/schemas/Operation'}, description: 'that have not ended, oldest first'}
         upgradeCanceled: {type: boolean, description: the data keeps a lower version than the manifest declares}
         awaitsCutover: {type: boolean, description: an online upgrade lacks only its cutover}
+        raft: {type: array, items: {$ref: '#/components/schemas/Problem'}, description: '`raft` lists the problems of the `raft` group. With one, no cluster is ready for every failure.'}
     Statuses:
       type: object
       description: Statuses is the response to GET /v1/status.
@@ -6061,6 +6071,7 @@ components:
         ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
         clusters: {type: array, items: {$ref: '#/components/schemas/ClusterStatus'}, description: 'worst first, then by name'}
         installation: {$ref: '#/components/schemas/InstallationStatus', description: absent for a caller that is restricted to a team}
+        raft: {type: array, items: {$ref: '#/components/schemas/Problem'}, description: see StatusResponse; `installation` has them too}
     StoreRevert:
       type: object
       description: StoreRevert records that a host had seen changes which the Raft servers no longer have, because a majority of them went back in time.

@@ -50,6 +50,7 @@ func checkPendingRestore(h *health.Check) bool {
 			p.Code = codeRestoreBlocked
 			p.Message = "a restore is waiting for " + i.Name + " to stop, but host " + i.Host + " is unreachable"
 			p.Hint = "if you are certain that it is powered off, repeat the command with --old-primary-is-dead"
+			p.RisksData = true
 		}
 	}
 

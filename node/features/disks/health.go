@@ -74,26 +74,16 @@ func Problem(cluster string, d api.InstanceDisk) api.Problem {
 	}
 }
 
-// HostProblems returns a problem for each low disk of the installation. Its fix may name a cluster of any team.
-func HostProblems(state *raftstore.State) []api.Problem {
-	return hostProblems(state, func(model.DiskUsage) bool { return true })
-}
-
-// unclaimedProblems returns those of HostProblems that no cluster reports, because no instance runs on the disk.
-func unclaimedProblems(state *raftstore.State) []api.Problem {
+// unclaimedProblems returns one for each low disk that no cluster reports, because no instance runs on it.
+func unclaimedProblems(state *raftstore.State) (all []api.Problem) {
 	isRunning := func(name string) bool {
 		i, exists := state.Instance(name)
 		return exists && i.Desired == model.DesiredRunning
 	}
-	return hostProblems(state, func(d model.DiskUsage) bool {
-		return len(d.Pools) > 0 && !slices.ContainsFunc(d.Instances, isRunning)
-	})
-}
 
-func hostProblems(state *raftstore.State, matches func(model.DiskUsage) bool) (all []api.Problem) {
 	for host := range state.Hosts() {
 		for _, d := range state.Disks(host.Name) {
-			if !d.Low || !matches(d) {
+			if !d.Low || len(d.Pools) == 0 || slices.ContainsFunc(d.Instances, isRunning) {
 				continue
 			}
 			i, _ := state.Instance(culprit(d).Instance)

@@ -8,7 +8,6 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/features/repositories"
-	"github.com/pgctl/pgctl/node/health"
 	"github.com/pgctl/pgctl/postgres/hba"
 )
 
@@ -75,17 +74,22 @@ func (v *view) reviewClusters(all []cluster) (checks []api.Check) {
 
 func healthProblem(c cluster) (message, fix string) {
 	switch {
-	case slices.ContainsFunc(c.status.Problems, health.IsPortProblem):
-		return "other hosts cannot connect to the port of an instance", "open the port that pgctl status CLUSTER shows"
 	case c.Spec.Instances < 2:
 		return "no standby can take over", `set spec.numberOfInstances to 3, or add the annotation ` +
 			productionAnnotation + `: "false"`
 	case c.status.Health != api.LevelHealthy || c.status.NoHeartbeats:
-		return "not healthy", "see pgctl status CLUSTER"
+		return "not healthy: " + firstCode(c.status), "see pgctl status CLUSTER"
 	case !slices.ContainsFunc(c.instances, c.canTakeOver):
 		return "every standby has noFailover or replayDelay", "change spec.pgctl.instances, or add an instance"
 	}
 	return "", ""
+}
+
+func firstCode(status api.ClusterStatus) string {
+	if len(status.Problems) == 0 {
+		return string(status.Health)
+	}
+	return string(status.Problems[0].Code)
 }
 
 func (c cluster) canTakeOver(i model.Instance) bool {

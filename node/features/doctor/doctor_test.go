@@ -22,8 +22,8 @@ func ready() *view {
 		VirtualIPs: map[model.Service][]string{model.ServicePrimary: nil},
 	}
 	v := &view{
-		now: now, responsive: map[string]bool{}, repository: repository, snapshots: repository, defaults: spec,
-		freeAddresses: map[string]int{"10.0.0.0/24": 1}, kit: model.KitState{Written: now}, hasLeader: true,
+		now: now, repository: repository, snapshots: repository, defaults: spec,
+		freeAddresses: map[string]int{"10.0.0.0/24": 1}, kit: model.KitState{Written: now},
 		installation: api.InstallationStatus{LastSnapshot: now},
 		alerting:     alerting{webhooks: map[model.Owner]webhooks.Obstacle{model.Installation: {}}},
 		clusters: []cluster{{
@@ -43,7 +43,6 @@ func ready() *view {
 	for _, name := range []string{"a", "b", "c"} {
 		v.hosts = append(v.hosts, model.Host{Name: name, Subnets: []string{"10.0.0.0/24"}})
 		v.servers = append(v.servers, voters.Host{Name: name, DataCenter: name})
-		v.responsive[name] = true
 	}
 	return v
 }
@@ -61,9 +60,8 @@ func TestReview(t *testing.T) {
 		{func(*view, *cluster) {}, ""},
 		{func(v *view, _ *cluster) { v.servers = v.servers[:1] }, "servers"},
 		{func(v *view, _ *cluster) { v.servers[0].DataCenter = "b" }, "servers"},
-		{func(v *view, _ *cluster) { v.responsive["c"] = false }, "servers hosts"},
-		{func(v *view, _ *cluster) { v.hasLeader = false }, "servers"},
-		{func(v *view, _ *cluster) { v.failingWebhooks = map[model.Owner]string{"acme": "x"} }, "webhooks"},
+		{func(v *view, _ *cluster) { v.installation.Problems = problem("quorum-lost") }, "servers"},
+		{func(v *view, _ *cluster) { v.installation.Problems = problem("any-other") }, "any-other"},
 		{func(v *view, _ *cluster) { v.alerting = alerting{} }, "alerts"},
 		{func(v *view, _ *cluster) {
 			v.alerting = alerting{}
@@ -83,7 +81,7 @@ func TestReview(t *testing.T) {
 		{func(v *view, _ *cluster) { v.defaults.TuningProfile = "" }, "default-tuning"},
 		{func(v *view, _ *cluster) { v.snapshots.URL = "" }, "snapshots"},
 		{func(v *view, _ *cluster) { v.installation.LastSnapshot = time.Time{} }, "snapshots"},
-		{func(v *view, _ *cluster) { v.installation.Problems = []api.Problem{{Hint: "x"}} }, "snapshots"},
+		{func(v *view, _ *cluster) { v.installation.Problems = problem("snapshots-failing") }, "snapshots"},
 		{func(v *view, _ *cluster) { v.kit = model.KitState{} }, "recovery-kit"},
 		{func(v *view, _ *cluster) {
 			v.kit.Lacks = []string{"x"}
@@ -199,4 +197,8 @@ func TestClustersWithoutAlerts(t *testing.T) {
 			t.Errorf("%s: %+v, want a finding for %q", name, checks, c.want)
 		}
 	}
+}
+
+func problem(code model.ProblemCode) []api.Problem {
+	return []api.Problem{{Code: code, Message: "it is broken", Hint: "repair it"}}
 }

@@ -17,20 +17,12 @@ import (
 
 // view is the input of the checks, which do no I/O.
 type view struct {
-	now          time.Time
-	hosts        []model.Host
-	responsive   map[string]bool // by host
-	servers      []voters.Host   // that vote
-	hasLeader    bool            // of Raft
-	evacuated    string          // see placement.EvacuatedDataCenter
-	clusters     []cluster
-	lowDisks     []api.Problem
-	storeReverts []api.Problem
-	// diskFaults has the stalled and failed disks, by host.
-	diskFaults map[string]model.DiskFaults
-	// failingWebhooks has the last error of each webhook that keeps failing, by owner.
-	failingWebhooks map[model.Owner]string
-	alerting        alerting
+	now       time.Time
+	hosts     []model.Host
+	servers   []voters.Host // that vote
+	evacuated string        // see placement.EvacuatedDataCenter
+	clusters  []cluster
+	alerting  alerting
 
 	repository    model.Repository  // the default
 	defaults      model.ClusterSpec // see defaults.Offered
@@ -74,18 +66,7 @@ func (v *view) review() api.Checkup {
 			Fix: "when it is fit again, run pgctl host rebalance --end-evacuation",
 		})
 	}
-	for _, p := range v.storeReverts {
-		out.Checks = append(out.Checks, api.Check{Name: string(p.Code), Message: p.Message + ": " + p.Reason, Fix: p.Hint})
-	}
-	for _, p := range v.lowDisks {
-		out.Checks = append(out.Checks, api.Check{Name: "disk-space", Message: p.Message + ": " + p.Reason, Fix: p.Hint})
-	}
-	for _, owner := range slices.Sorted(maps.Keys(v.failingWebhooks)) {
-		out.Checks = append(out.Checks, api.Check{
-			Name: "webhooks", Message: "the webhook of " + owner.Describe() + " keeps failing: " + v.failingWebhooks[owner],
-			Fix: "correct it, and run pgctl system webhook test" + owner.Flag(),
-		})
-	}
+	out.Checks = append(out.Checks, v.reviewProblems()...)
 
 	production, exempt := v.productionClusters()
 	out.Checks = slices.Concat(out.Checks, v.alerting.review(production), v.reviewClusters(production))
@@ -100,8 +81,20 @@ func pass(format string, args ...any) api.Check {
 
 func fail(message, fix string) api.Check { return api.Check{Message: message, Fix: fix} }
 
-func failDisk(host string, fault model.DiskFault) api.Check {
-	return fail(fault.Describe(host)+": "+fault.Reason(), fault.Fix(host))
+// reviewProblems returns a failed check for each problem of the installation that no other check reports.
+func (v *view) reviewProblems() (checks []api.Check) {
+	for _, p := range v.installation.Problems {
+		if !health.AffectsFailover(p) && !kits.Reports(p.Code) {
+			c := failFor(p)
+			c.Name = string(p.Code)
+			checks = append(checks, c)
+		}
+	}
+	return checks
+}
+
+func failFor(p api.Problem) api.Check {
+	return fail(strings.TrimSuffix(p.Message+": "+p.Reason, ": "), p.Hint)
 }
 
 // viaUp returns the fix for something that hosts.yaml can name.
@@ -116,16 +109,8 @@ func (v *view) checkServers() api.Check {
 		return fail(problem, fix)
 	}
 
-	for _, s := range v.servers {
-		if fault := v.diskFaults[s.Name].OfDaemon(); fault.State != "" {
-			return failDisk(s.Name, fault)
-		}
-		if !v.responsive[s.Name] {
-			return fail("Raft server "+s.Name+" does not respond", "start its daemon; see pgctl system raft list")
-		}
-	}
-	if !v.hasLeader { // heartbeats need neither the Raft port nor a disk
-		return fail("there is no Raft leader", "see pgctl system raft list, and the daemons' logs")
+	if at := slices.IndexFunc(v.installation.Problems, health.AffectsFailover); at >= 0 {
+		return failFor(v.installation.Problems[at])
 	}
 	return pass("%d Raft servers respond", len(v.servers))
 }
@@ -133,13 +118,6 @@ func (v *view) checkServers() api.Check {
 func (v *view) checkHosts() api.Check {
 	for _, h := range v.hosts {
 		switch {
-		case h.Duplicate != "":
-			p := health.DuplicateProblem(&h)
-			return fail(p.Message, p.Hint+"; see "+p.Runbook)
-		case len(v.diskFaults[h.Name]) > 0:
-			return failDisk(h.Name, v.diskFaults[h.Name][0])
-		case !v.responsive[h.Name]:
-			return fail("host "+h.Name+" does not respond", "start its daemon, or run pgctl host remove "+h.Name)
 		case h.Unguarded:
 			return fail("the guard is not running on host "+h.Name+", so nothing stops a primary there if the daemon hangs",
 				"run pgctl up, or on that host: systemctl enable --now pgctl-guard")
@@ -151,9 +129,9 @@ func (v *view) checkHosts() api.Check {
 		}
 	}
 	if len(v.hosts) == 1 {
-		return pass("the only host responds")
+		return pass("the only host is set up")
 	}
-	return pass("%d hosts respond, and run the same version of pgctl", len(v.hosts))
+	return pass("%d hosts are set up, and run the same version of pgctl", len(v.hosts))
 }
 
 func (v *view) checkRepository() api.Check {
@@ -217,11 +195,11 @@ func (v *view) checkSnapshots() api.Check {
 		return fail("the installation's clusters, passwords and keys are saved nowhere", viaUp("backups.repository"))
 	}
 
-	aboutKit := func(p api.Problem) bool { return p.Code == kits.CodeKitUnusable } // see checkKit
-	problems := slices.DeleteFunc(slices.Clone(v.installation.Problems), aboutKit)
+	unrelated := func(p api.Problem) bool { return !kits.Reports(p.Code) || p.Code == kits.CodeKitUnusable }
+	problems := slices.DeleteFunc(slices.Clone(v.installation.Problems), unrelated)
 	switch {
 	case len(problems) > 0:
-		return fail(problems[0].Message+": "+problems[0].Reason, problems[0].Hint)
+		return failFor(problems[0])
 	case v.installation.LastSnapshot.IsZero() && len(v.clusters) == 0:
 		return fail("no snapshot has been saved, because there is no cluster", "create one with pgctl apply -f FILE")
 	case v.installation.LastSnapshot.IsZero():

@@ -3,6 +3,7 @@
 package doctor
 
 import (
+	"context"
 	"net/http"
 	"slices"
 	"time"
@@ -12,13 +13,11 @@ import (
 	"github.com/pgctl/pgctl/model/names"
 	"github.com/pgctl/pgctl/model/placement"
 	"github.com/pgctl/pgctl/model/voters"
+	"github.com/pgctl/pgctl/node/backend"
 	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/node/features/defaults"
-	"github.com/pgctl/pgctl/node/features/disks"
 	"github.com/pgctl/pgctl/node/features/kits"
-	"github.com/pgctl/pgctl/node/features/storereverts"
 	"github.com/pgctl/pgctl/node/features/webhooks"
-	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/raftstore"
@@ -26,12 +25,11 @@ import (
 
 // Deps holds what the route needs. All fields are required.
 type Deps struct {
-	Host       string // of this daemon
-	Cipher     secrets.Cipher
-	Scrapers   func() []model.Caller           // see metrics.Scrapes
-	HostStatus func() map[string]ha.HostStatus // by host
-	Statuses   func(server.View) []api.ClusterStatus
-	Servers    func() ([]raftstore.ServerInfo, error)
+	Host     string // of this daemon
+	Cipher   secrets.Cipher
+	Scrapers func() []model.Caller                             // see metrics.Scrapes
+	Report   func(context.Context, server.View) backend.Report // see backend.Reporter.ReportOn
+	Servers  func() ([]raftstore.ServerInfo, error)
 }
 
 // routes returns GET /v1/doctor.
@@ -45,30 +43,25 @@ func routes(d Deps) []server.Route {
 	}}
 }
 
-func (d Deps) serve(w http.ResponseWriter, _ *http.Request, from server.View) error {
+func (d Deps) serve(w http.ResponseWriter, r *http.Request, from server.View) error {
 	members, err := d.Servers()
 	if err != nil {
 		return err
 	}
 
 	state := from.State
-	now := time.Now()
+	report := d.Report(r.Context(), from)
 	v := view{
-		now:             now,
-		hosts:           slices.Collect(state.Hosts()),
-		evacuated:       placement.EvacuatedDataCenter.Get(state.SettingValue),
-		responsive:      map[string]bool{},
-		diskFaults:      map[string]model.DiskFaults{},
-		lowDisks:        disks.HostProblems(state),
-		storeReverts:    storereverts.Problems(state),
-		repository:      backups.DefaultRepository(state),
-		defaults:        defaults.Offered(state.SettingValue),
-		freeAddresses:   defaults.FreeAddresses(state),
-		hasZone:         state.SettingValue(names.SettingZone) != "",
-		installation:    kits.InstallationStatus(state, now),
-		snapshots:       kits.SnapshotRepository(state),
-		kit:             state.Kit(),
-		failingWebhooks: map[model.Owner]string{},
+		now:           time.Now(),
+		hosts:         slices.Collect(state.Hosts()),
+		evacuated:     placement.EvacuatedDataCenter.Get(state.SettingValue),
+		repository:    backups.DefaultRepository(state),
+		defaults:      defaults.Offered(state.SettingValue),
+		freeAddresses: defaults.FreeAddresses(state),
+		hasZone:       state.SettingValue(names.SettingZone) != "",
+		installation:  report.Installation,
+		snapshots:     kits.SnapshotRepository(state),
+		kit:           state.Kit(),
 		alerting: alerting{
 			webhooks:        webhooks.Obstacles(d.Cipher, state),
 			prometheusTeams: prometheusTeams.Get(state.SettingValue),
@@ -77,22 +70,12 @@ func (d Deps) serve(w http.ResponseWriter, _ *http.Request, from server.View) er
 		},
 	}
 
-	for w := range state.Webhooks() {
-		if w.Failures >= webhooks.FailingAfter {
-			v.failingWebhooks[w.Owner] = w.Error
-		}
-	}
-	for name, status := range d.HostStatus() {
-		v.responsive[name] = status.Responsive()
-		v.diskFaults[name] = status.DiskFaults
-	}
 	for _, m := range members {
-		v.hasLeader = v.hasLeader || m.Leader
 		if host, known := state.Host(m.Name); known && m.Voter {
 			v.servers = append(v.servers, voters.Host{Name: m.Name, DataCenter: host.DataCenter})
 		}
 	}
-	for _, status := range d.Statuses(from) {
+	for _, status := range report.Clusters {
 		c, _ := state.Cluster(status.Name)
 		v.clusters = append(v.clusters, cluster{&c, status, slices.Collect(state.Instances(c.Name))})
 	}

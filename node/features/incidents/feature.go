@@ -50,10 +50,7 @@ func list(w http.ResponseWriter, r *http.Request, reporter backend.Reporter) err
 		data:     c.Status.Data,
 		status:   reporter.ClusterStatus(view.State, c),
 		live:     reporter.LiveStatus(c.Name),
-		problems: health.CoreProblems(),
-	}
-	for _, rules := range reporter.Features.Health {
-		f.problems = slices.Concat(f.problems, rules.Problems)
+		problems: health.AllProblems(reporter.Features.Health),
 	}
 
 	f.leadership, _ = view.State.Leadership(c.Name)

@@ -21,6 +21,9 @@ var (
 		"The recovery kit may not open the snapshots.")
 )
 
+// Reports reports whether this package has declared a problem.
+func Reports(code model.ProblemCode) bool { return problems.Runbook(code) != "" }
+
 func healthRules() health.Rules {
 	return health.Rules{
 		Owner:    "kits",

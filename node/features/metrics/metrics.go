@@ -34,6 +34,7 @@ type Components struct {
 
 	Controllers      func() map[string]service.Stats // by name
 	Statuses         func(server.View) []api.ClusterStatus
+	Installation     func(*raftstore.State) api.InstallationStatus
 	Recount          func(instance string) (autovacuum.Progress, bool)
 	Risks            func(*raftstore.State) map[string]whatif.Risks // by cluster
 	SnapshotFailures func() int
@@ -79,6 +80,9 @@ func (s exporter) serve(w http.ResponseWriter, r *http.Request) error {
 			return err
 		}
 		s.addInstallation(b, s.Statuses(view))
+		if server.CallerFrom(r.Context()).Team == "" {
+			addInstallationProblems(b, s.Installation(view.State).Problems)
+		}
 		addDisks(b, view.State, server.CallerFrom(r.Context()))
 		addWebhooks(b, view.State, server.CallerFrom(r.Context()))
 	}
@@ -199,15 +203,32 @@ func (s exporter) addInstallation(b *batch, statuses []api.ClusterStatus) {
 	}
 }
 
+const problemsHelp = "Problems that pgctl status reports; a code without any has no series."
+
 func addProblems(b *batch, problems []api.Problem, l labels) {
 	counts := map[model.ProblemCode]int{}
+	worst := map[model.ProblemCode]model.Severity{}
 	for _, p := range problems {
 		counts[p.Code]++
+		worst[p.Code] = cmp.Or(worst[p.Code], p.Severity)
 	}
 
 	for code, n := range counts {
-		b.gauge("cluster_problems", "Problems that pgctl status reports; a code without any has no series.",
-			float64(n), l.with("code", string(code)))
+		b.gauge("cluster_problems", problemsHelp, float64(n),
+			l.with("code", string(code)).with("severity", worst[code].AlertLabel()))
+	}
+}
+
+func addInstallationProblems(b *batch, problems []api.Problem) {
+	type series struct{ code, severity, subject string }
+	counts := map[series]int{}
+	for _, p := range problems {
+		counts[series{string(p.Code), p.Severity.AlertLabel(), cmp.Or(p.Subject, p.Host)}]++
+	}
+
+	for s, n := range counts {
+		b.gauge("installation_problems", problemsHelp, float64(n),
+			labels{"code": s.code, "severity": s.severity, "subject": s.subject})
 	}
 }
 

@@ -1,10 +1,12 @@
-package webhooks
+package problems
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pgctl/pgctl/api"
@@ -15,9 +17,8 @@ import (
 )
 
 const (
-
-	// checkInterval is the time between two checks of a cluster. Its health depends on the age of heartbeats, so there
-	// is no change to wait for. A check reads only memory.
+	// checkInterval is the time between two checks. Health depends on the age of heartbeats, so there is no change to
+	// wait for. A check reads only memory.
 	checkInterval = 5 * time.Second
 	// A change is announced once this many checks in a row have found it, so that a switchover or a problem that comes
 	// and goes causes no stream of events.
@@ -25,40 +26,14 @@ const (
 	settleChecks = 7 // 30 s, for other problems and for the end of any
 )
 
-// StatusFunc returns the health of a cluster.
-type StatusFunc func(*raftstore.State, *model.Cluster) api.ClusterStatus
+// severities lists those of problems, worst first.
+var severities = []model.Severity{model.SeverityError, model.SeverityWarning, model.SeverityInfo}
 
-// problemController returns the leader controller that records when a problem begins and ends. It has a key for each
-// cluster whose events go to a webhook.
-func problemController(store server.Store, status StatusFunc) service.Controller {
-	return service.Controller{
-		Name:    "problem-events",
-		Topics:  []raftstore.Topic{raftstore.ClustersTopic, raftstore.SecretsTopic},
-		Pause:   time.Second,
-		Workers: 1, // the loss of a host must not flood Raft while failovers need it
-		Keys:    watchedClusters,
-		New: func(key service.Key) service.Step {
-			return (&announcer{store: store, status: status, cluster: key.Cluster}).step
-		},
-	}
-}
-
-func watchedClusters(state *raftstore.State) service.Keys {
-	keys := service.Keys{}
-	receivers := owners(state)
-	for c := range state.Clusters() {
-		if slices.Contains(receivers, c.Owner()) || slices.Contains(receivers, model.Installation) {
-			keys[service.Key{Cluster: c.Name, Name: fmt.Sprint(c.ID)}] = 0 // with the ID, a namesake starts afresh
-		}
-	}
-	return keys
-}
-
-// announcer records the events about the problems of one cluster.
+// announcer records the events about the problems of one cluster, or of the installation.
 type announcer struct {
 	store   server.Store
-	status  StatusFunc
-	cluster string
+	cluster string // empty for the installation
+	check   func(*raftstore.State) (status api.ClusterStatus, exists bool)
 	tracker *problemTracker // nil until the event log has been read
 }
 
@@ -68,16 +43,16 @@ func (a *announcer) step(ctx context.Context) (time.Duration, error) {
 		if err := a.store.Linearize(ctx); err != nil {
 			return 0, err
 		}
-		a.tracker = newProblemTracker(a.store.State().Events(raftstore.EventFilter{Cluster: a.cluster}))
+		log := a.store.State().Events(raftstore.EventFilter{Cluster: a.cluster})
+		a.tracker = newProblemTracker(slices.DeleteFunc(log, func(e model.Event) bool { return e.Cluster != a.cluster }))
 	}
 
-	state := a.store.State()
-	cluster, exists := state.Cluster(a.cluster)
+	status, exists := a.check(a.store.State())
 	if !exists {
 		return 0, nil
 	}
 
-	if events := a.tracker.update(a.status(state, &cluster)); len(events) > 0 {
+	if events := a.tracker.update(status); len(events) > 0 {
 		if _, err := server.Commit(ctx, a.store, raftstore.RecordEvents{Events: events}); err != nil {
 			a.tracker = nil // only the log tells whether they were recorded
 			return 0, err
@@ -86,23 +61,30 @@ func (a *announcer) step(ctx context.Context) (time.Duration, error) {
 	return service.Aligned(checkInterval), nil
 }
 
-// problemTracker decides which changes in the problems of a cluster are announced. Problems with the same code count
-// as one.
+// problemTracker decides which changes in a list of problems are announced.
 type problemTracker struct {
-	announced map[model.ProblemCode]model.Severity // the problems that have begun and not ended
-	streaks   map[change]int                       // checks in a row that have found an unannounced change
+	announced map[identity]model.Severity // the problems that have begun and not ended
+	streaks   map[change]int              // checks in a row that have found an unannounced change
 }
+
+// identity tells problems apart. Those of a cluster count as one if they have the same code.
+type identity struct {
+	code    model.ProblemCode
+	subject string // see model.EventDetails.Subject
+}
+
+func identityOf(e model.Event) identity { return identity{e.Code, e.Details.Subject} }
 
 // change is the beginning, worsening or end of a problem.
 type change struct {
+	identity
 	kind     model.EventKind
-	code     model.ProblemCode
 	severity model.Severity
 }
 
-// newProblemTracker continues from the events of a cluster, oldest first.
+// newProblemTracker continues from earlier events, oldest first.
 func newProblemTracker(log []model.Event) *problemTracker {
-	t := &problemTracker{announced: map[model.ProblemCode]model.Severity{}}
+	t := &problemTracker{announced: map[identity]model.Severity{}}
 	for _, e := range log {
 		if e.Host == "" { // an agent can record only events that name it, and must not silence a problem
 			t.remember(e)
@@ -114,9 +96,9 @@ func newProblemTracker(log []model.Event) *problemTracker {
 func (t *problemTracker) remember(e model.Event) {
 	switch e.Kind {
 	case model.EventProblemBegan:
-		t.announced[e.Code] = e.Severity
+		t.announced[identityOf(e)] = e.Severity
 	case model.EventProblemEnded:
-		delete(t.announced, e.Code)
+		delete(t.announced, identityOf(e))
 	}
 }
 
@@ -134,7 +116,7 @@ func (t *problemTracker) update(status api.ClusterStatus) (due []model.Event) {
 			needed = outageChecks
 		}
 
-		c := change{kind: e.Kind, code: e.Code, severity: e.Severity}
+		c := change{identity: identityOf(e), kind: e.Kind, severity: e.Severity}
 		t.streaks[c] = previous[c] + 1
 		if t.streaks[c] >= needed {
 			t.remember(e)
@@ -146,46 +128,60 @@ func (t *problemTracker) update(status api.ClusterStatus) (due []model.Event) {
 
 // unannounced returns an event for each problem that is new, more severe than announced, or gone.
 func (t *problemTracker) unannounced(status api.ClusterStatus) (events []model.Event) {
-	present := map[model.ProblemCode]bool{}
+	present := map[identity]bool{}
 	for _, p := range status.Problems {
-		if present[p.Code] { // the first is the worst
+		e := began(status.Name, p)
+		id := identityOf(e)
+		if present[id] { // the first is the worst
 			continue
 		}
-		present[p.Code] = true
+		present[id] = true
 
-		severity := severityOf(p, status.Health)
-		before, known := t.announced[p.Code]
-		if !known || slices.Index(severities, severity) < slices.Index(severities, before) {
-			events = append(events, model.Event{
-				Severity: severity,
-				Cluster:  status.Name,
-				Kind:     model.EventProblemBegan,
-				Code:     p.Code,
-				Message:  fmt.Sprintf("%s: %.1000s; see pgctl status %s", p.Code, p.Message, status.Name),
-			})
+		before, known := t.announced[id]
+		if !known || slices.Index(severities, e.Severity) < slices.Index(severities, before) {
+			events = append(events, e)
 		}
 	}
 
-	for _, code := range slices.Sorted(maps.Keys(t.announced)) {
-		if !present[code] {
-			events = append(events, model.Event{
-				Severity: model.SeverityInfo,
-				Cluster:  status.Name,
-				Kind:     model.EventProblemEnded,
-				Code:     code,
-				Message:  fmt.Sprintf("%s has ended; the cluster is %s", code, status.Health),
-			})
+	byName := func(a, b identity) int { return cmp.Or(cmp.Compare(a.code, b.code), cmp.Compare(a.subject, b.subject)) }
+	for _, id := range slices.SortedFunc(maps.Keys(t.announced), byName) {
+		if !present[id] {
+			events = append(events, ended(status, id))
 		}
 	}
 	return events
 }
 
-func severityOf(p api.Problem, cluster api.Level) model.Severity {
-	switch {
-	case p.Level == api.LevelDown:
-		return model.SeverityError
-	case cluster == api.LevelCreating && !p.NeedsOperator:
-		return model.SeverityInfo
+func began(cluster string, p api.Problem) model.Event {
+	e := model.Event{
+		Severity: p.Severity,
+		Cluster:  cluster,
+		Kind:     model.EventProblemBegan,
+		Code:     p.Code,
+		Message:  strings.TrimSpace(fmt.Sprintf("%s: %.1000s; see pgctl status %s", p.Code, p.Message, cluster)),
 	}
-	return model.SeverityWarning
+	if cluster == "" {
+		e.Details.Subject = cmp.Or(p.Subject, p.Host)
+	}
+	return e
+}
+
+func ended(status api.ClusterStatus, id identity) model.Event {
+	problem := string(id.code)
+	if id.subject != "" {
+		problem += " of " + id.subject
+	}
+	whole := "cluster"
+	if status.Name == "" {
+		whole = "installation"
+	}
+
+	return model.Event{
+		Severity: model.SeverityInfo,
+		Cluster:  status.Name,
+		Kind:     model.EventProblemEnded,
+		Code:     id.code,
+		Message:  fmt.Sprintf("%s has ended; the %s is %s", problem, whole, status.Health),
+		Details:  model.EventDetails{Subject: id.subject},
+	}
 }

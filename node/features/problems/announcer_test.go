@@ -1,4 +1,4 @@
-package webhooks
+package problems
 
 import (
 	"fmt"
@@ -12,7 +12,10 @@ import (
 func TestProblemEvents(t *testing.T) {
 	type checks = []api.ClusterStatus
 	found := func(level api.Level, times int) checks {
-		p := api.Problem{Code: "x", Level: level}
+		severities := map[api.Level]model.Severity{
+			api.LevelDown: model.SeverityError, api.LevelDegraded: model.SeverityWarning, api.LevelCreating: model.SeverityInfo,
+		}
+		p := api.Problem{Code: "x", Level: level, Severity: severities[level]}
 		return slices.Repeat(checks{{Health: level, Problems: []api.Problem{p, p}}}, times)
 	}
 	down := func(times int) checks { return found(api.LevelDown, times) }
@@ -21,6 +24,7 @@ func TestProblemEvents(t *testing.T) {
 
 	began := model.Event{Kind: model.EventProblemBegan, Code: "x", Severity: model.SeverityError}
 	ended := model.Event{Kind: model.EventProblemEnded, Code: "x"}
+	onHost := api.Problem{Code: "x", Severity: model.SeverityError, Host: "db2"}
 	forged := began
 	forged.Host = "agent"
 
@@ -46,6 +50,11 @@ func TestProblemEvents(t *testing.T) {
 			log:    []model.Event{began},
 			checks: slices.Concat(slices.Repeat(checks{{NoHeartbeats: true}}, 10), down(10), healthy(7)),
 			want:   []string{"27 problem.ended x info"},
+		},
+		"a second host": {
+			log:    []model.Event{began},
+			checks: slices.Repeat(checks{{Problems: []api.Problem{down(1)[0].Problems[0], onHost}}}, 3),
+			want:   []string{"2 problem.began x error"},
 		},
 		"a relapse":        {log: []model.Event{began, ended}, checks: down(2), want: []string{"2 problem.began x error"}},
 		"an agent's event": {log: []model.Event{forged}, checks: down(2), want: []string{"2 problem.began x error"}},

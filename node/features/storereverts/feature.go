@@ -18,7 +18,7 @@ func New(env feature.Env) feature.Feature {
 	return feature.Feature{
 		Routes:               handlers{env.Store}.routes(),
 		Health:               []health.Rules{{Owner: "storereverts", Problems: problems}},
-		InstallationProblems: []func(*raftstore.State) []api.Problem{Problems},
+		InstallationProblems: []func(*raftstore.State) []api.Problem{findProblems},
 	}
 }
 

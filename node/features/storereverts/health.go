@@ -21,8 +21,8 @@ const dismissal = "; then run pgctl system raft dismiss, until which no cluster 
 // maxNamed is how many lost changes the problem names.
 const maxNamed = 20
 
-// Problems returns the problem of a reverted store, or none.
-func Problems(state *raftstore.State) []api.Problem {
+// findProblems returns the problem of a reverted store, or none.
+func findProblems(state *raftstore.State) []api.Problem {
 	reverts := state.Reverts()
 	if len(reverts) == 0 {
 		return nil

@@ -3,10 +3,32 @@ package webhooks
 import (
 	"cmp"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/health"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/raftstore"
 )
+
+var problems health.Catalog
+
+var codeWebhookFailing = problems.Declare("webhook-failing", "A webhook keeps failing, so its events reach nobody.")
+
+func failingWebhooks(state *raftstore.State) (all []api.Problem) {
+	for w := range state.Webhooks() {
+		if w.Failures >= FailingAfter {
+			all = append(all, api.Problem{
+				Code:    codeWebhookFailing,
+				Level:   api.LevelWarning,
+				Subject: w.Owner.Describe(),
+				Message: "the webhook of " + w.Owner.Describe() + " keeps failing",
+				Reason:  w.Error,
+				Hint:    "correct it, and run pgctl system webhook test" + w.Owner.Flag(),
+			})
+		}
+	}
+	return all
+}
 
 // An Obstacle is why a webhook cannot be relied on to report that a cluster is down. The zero value is none.
 type Obstacle struct{ Message, Fix string }

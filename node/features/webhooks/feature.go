@@ -1,15 +1,20 @@
 package webhooks
 
 import (
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/node/feature"
+	"github.com/pgctl/pgctl/node/health"
 	"github.com/pgctl/pgctl/node/service"
+	"github.com/pgctl/pgctl/raftstore"
 )
 
 // New returns the feature that posts events to webhooks.
-func New(env feature.Env, status StatusFunc) feature.Feature {
+func New(env feature.Env) feature.Feature {
 	return feature.Feature{
-		Routes:            routes(env.Store),
-		LeaderControllers: []service.Controller{Controller(env.Store), problemController(env.Store, status)},
-		Settings:          declaredSettings(),
+		Routes:               routes(env.Store),
+		LeaderControllers:    []service.Controller{Controller(env.Store)},
+		Health:               []health.Rules{{Owner: "webhooks", Problems: problems}},
+		InstallationProblems: []func(*raftstore.State) []api.Problem{failingWebhooks},
+		Settings:             declaredSettings(),
 	}
 }

@@ -124,12 +124,9 @@ type alert struct {
 func alerts(events []model.Event) (all []alert) {
 	for _, e := range events {
 		labels := map[string]string{
-			"alertname": e.Kind.String(), "severity": string(e.Severity), "job": "pgctl", "event": eventID(e),
+			"alertname": e.Kind.String(), "severity": e.Severity.AlertLabel(), "job": "pgctl", "event": eventID(e),
 			"team": string(e.Owner), "cluster": e.Cluster, "pg_instance": e.Instance, "host": e.Host,
-			"code": string(e.Code),
-		}
-		if e.Severity == model.SeverityError {
-			labels["severity"] = "critical"
+			"code": string(e.Code), "subject": e.Details.Subject,
 		}
 		maps.DeleteFunc(labels, func(_, value string) bool { return value == "" })
 

@@ -3,6 +3,7 @@ package healthtest
 
 import (
 	"fmt"
+	"regexp"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
@@ -72,12 +73,22 @@ func Recruit(v *health.View) {
 	}
 }
 
-// Status returns health.Status(v). It fails the test for a problem that its owner has not declared.
+var lossyFlag = regexp.MustCompile(`--allow-data-loss|--old-primary-is-dead`)
+
+// Status returns health.Status(v). It fails the test for a problem that its owner has not declared, and if a
+// partial view of the same cluster would advise to give up data.
 func Status(t interface{ Errorf(string, ...any) }, v health.View) api.ClusterStatus {
 	status := health.Status(v)
 	for _, p := range status.Problems {
 		if p.Runbook == "" {
 			t.Errorf("problem %q has the undeclared code %q", p.Message, p.Code)
+		}
+	}
+
+	v.Partial = "no leader"
+	for _, p := range health.Status(v).Problems {
+		if advice := p.Hint + " " + p.Command; lossyFlag.MatchString(advice) {
+			t.Errorf("problem %q advises %q from a partial view", p.Message, advice)
 		}
 	}
 	return status

@@ -67,12 +67,14 @@ function glance({ cluster, instances, status: s }, load) {
 
 /** @param {API.Problem} p */
 const problemNotice = (p) =>
-  notice(HEALTH_TONES[p.level], p.message, ...[p.reason, p.hint].map((text) => text && sentence(text) + "."),
+  notice(HEALTH_TONES[p.level] ?? "warn", p.message, ...[p.reason, p.hint].map((text) => text && sentence(text) + "."),
     p.command && ["Run: ", h("code", p.command)],
     helpLink(p.code, `Runbook: ${p.code}`));
 
 /** @param {Detail} detail */
-const otherNotices = ({ status: { notes = [], activity = [], maintenance: m } }) => [
+const otherNotices = ({ status: { notes = [], activity = [], maintenance: m, waiting, partial } }) => [
+  waiting && notice("info", "The failover controller is waiting", sentence(waiting) + "."),
+  partial && notice("warn", "This view is partial", sentence(partial) + "."),
   activity.map((p) => notice("info", `In progress: ${p.message}`)),
   notes.map((note) => notice("info", note)),
   (m?.pending || m?.running || m?.failure) &&
