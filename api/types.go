@@ -320,6 +320,8 @@ type LiveStatus struct {
 	FailsafePrimary model.Incarnation `json:"failsafePrimary,omitempty"` // primary whose failsafe check includes it
 	// PortError says which hosts cannot open a connection to the instance's port, if none that tried could.
 	PortError string `json:"portError,omitempty"`
+	// Readiness is what the instance has found when it last tried its next steps.
+	Readiness model.Readiness `json:"readiness,omitzero"`
 	// CommitWaitMs is the age of the oldest commit that waits for synchronous standbys.
 	CommitWaitMs int64 `json:"commitWaitMs,omitempty"`
 	// StalledMs is the longest time for which a commit, a login or a health check has been waiting for a primary.

@@ -3,7 +3,8 @@ package api
 // WhatIf is the response to GET /v1/whatif.
 type WhatIf struct {
 	Meta
-	Losses []Loss `json:"losses" output:"items"` // hosts by name, then data centers by name
+	Partial string `json:"partial,omitempty"`     // see ClusterStatus
+	Losses  []Loss `json:"losses" output:"items"` // hosts by name, then data centers by name
 }
 
 // Loss predicts what would happen if a host or a data center failed now, in addition to what has failed already.
@@ -46,6 +47,8 @@ type ClusterLoss struct {
 	// at that moment, or fewer primaries on its host when the election takes place.
 	NewPrimary   *InstanceRef  `json:"newPrimary,omitempty"`
 	Alternatives []InstanceRef `json:"alternatives,omitempty"`
+	// Risk is what would be wrong although it accepts writes, such as a new primary that no standby could follow.
+	Risk string `json:"risk,omitempty"`
 	// MayLoseCommits is true if acknowledged commits may exist only on the lost instances.
 	MayLoseCommits bool `json:"mayLoseCommits,omitempty"`
 	// RoomOn lists the hosts that could take replacements for the lost instances. NoRoom is why one fits nowhere.

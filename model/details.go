@@ -22,6 +22,8 @@ type InstanceDetails struct {
 	InvalidDatabases string `json:"invalidDatabases,omitempty"`
 	// UpstreamError is why a standby that does not stream cannot connect to its upstream.
 	UpstreamError string `json:"upstreamError,omitempty"`
+	// UpstreamUnreachable is true if that is because the network gives no answer.
+	UpstreamUnreachable bool `json:"upstreamUnreachable,omitempty"`
 	// GuardError is why no guard enforces the primary's lease.
 	GuardError string `json:"guardError,omitempty"`
 	// PoolerError is the reason why a pooler on the instance's host does not work, or why the primary cannot serve one.
@@ -90,6 +92,7 @@ func (d *InstanceDetails) SameState(o *InstanceDetails) bool {
 		d.LoginError == o.LoginError &&
 		d.InvalidDatabases == o.InvalidDatabases &&
 		d.UpstreamError == o.UpstreamError &&
+		d.UpstreamUnreachable == o.UpstreamUnreachable &&
 		d.GuardError == o.GuardError &&
 		d.PoolerError == o.PoolerError &&
 		d.RepositoryFault == o.RepositoryFault &&

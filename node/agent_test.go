@@ -273,3 +273,9 @@ func TestOnlyPrimariesAreQueriedWhileTheStoreIsSilent(t *testing.T) {
 		}
 	}
 }
+
+func (*fakeManager) FetchFrom(context.Context, string, int) error { return nil }
+
+func (*fakeManager) ConfirmReadiness(context.Context) (model.Readiness, error) {
+	return model.Readiness{}, nil
+}

@@ -27,8 +27,11 @@ type controller struct {
 	checkpointAt map[string]time.Duration // node clock time of the last checkpoint for a rolling restart
 	switchoverAt map[string]time.Duration // node clock time of the last switchover request for a removal
 	stepTimers   map[string]stepTimer
-	unplaced     map[string]shortage // last reported
-	choices      map[string]choice   // proposed since the cluster was last evaluated
+	unplaced     map[string]shortage      // last reported
+	choices      map[string]choice        // proposed since the cluster was last evaluated
+	linkTestedAt map[string]time.Duration // by host, for examineInterval
+	term         context.Context          // canceled when Raft leadership is lost
+	resign       context.CancelFunc
 	rooms        roomCache
 	primaries    primaryCache
 	background   sync.WaitGroup
@@ -47,11 +50,15 @@ type retentionTimer struct {
 }
 
 func newController(n *Node) *controller {
+	term, resign := context.WithCancel(context.Background())
 	return &controller{
 		node:         n,
 		trackers:     map[string]*ha.ClusterTracker{},
 		queue:        newWorkQueue(),
 		busy:         map[string]bool{},
+		linkTestedAt: map[string]time.Duration{},
+		term:         term,
+		resign:       resign,
 		retention:    map[string]retentionTimer{},
 		choices:      map[string]choice{},
 		stepTimers:   map[string]stepTimer{},
@@ -86,6 +93,7 @@ func (n *Node) runController(ctx context.Context) {
 			n.Log.Info("became Raft leader; starting failover controller")
 		case !leads && c != nil:
 			n.controllerLiveness.suspend() // pending proposals may take a while to fail
+			c.resign()
 			c.background.Wait()
 			n.failRequests()
 			n.waiting.Clear()
@@ -97,6 +105,7 @@ func (n *Node) runController(ctx context.Context) {
 		if c != nil {
 			c.nextRound = min(nextInquiry, ha.TickInterval)
 			c.round(ctx)
+			c.retestLinks(ctx)
 			c.serveViews()
 			next = c.nextRound
 		}
@@ -217,6 +226,11 @@ func (c *controller) callStandbys(ctx context.Context, state State, view ha.View
 			c.requestProbe(ctx, state, member)
 		}
 	}
+	if decision.TestLink != "" {
+		c.testLink(ctx, decision.TestLink, view.Leadership.Cluster)
+	} else if view.Leadership.Phase == model.Steady && decision.Next == nil {
+		c.examineStalledStandbys(ctx, &view)
+	}
 	for _, incarnation := range decision.Resume {
 		c.requestResume(ctx, state, findMember(view.Members, incarnation))
 	}
@@ -292,6 +306,18 @@ func (c *controller) runAsync(ctx context.Context, limit time.Duration, key stri
 		delete(c.busy, key)
 		c.mu.Unlock()
 		notify(c.node.wakeController)
+	})
+}
+
+// inquire is runAsync for work that only asks other hosts. It is canceled when Raft leadership is lost, so that it cannot
+// delay this server's next controller.
+func (c *controller) inquire(ctx context.Context, limit time.Duration, key string, ask func(context.Context)) {
+	c.runAsync(ctx, limit, key, func(ctx context.Context) error {
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		defer context.AfterFunc(c.term, cancel)()
+		ask(ctx)
+		return nil
 	})
 }
 

@@ -45,7 +45,7 @@ func (c *controller) evaluateStandby(
 	}
 
 	d := standby.Decide(view)
-	if c.awaitsPortProbe(ctx, v, d) {
+	if c.awaitsConfirmation(ctx, v, d) {
 		view.Request = nil
 		d = standby.Decide(view)
 	}

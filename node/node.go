@@ -114,6 +114,10 @@ type Prober interface {
 	CheckHealth(ctx context.Context, thorough bool) error
 	// ProbePrimary checks the primary at host and port from this standby.
 	ProbePrimary(ctx context.Context, host string, port int) ha.Probe
+	// FetchFrom logs in to the member at host and port, and reads TransferSize bytes.
+	FetchFrom(ctx context.Context, host string, port int) error
+	// ConfirmReadiness tries a start and a promotion now, as far as that is harmless. It fails only if ctx is done.
+	ConfirmReadiness(ctx context.Context) (model.Readiness, error)
 }
 
 // InstanceManager is an agent's access to one incarnation of a local instance. It must be safe for concurrent

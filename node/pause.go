@@ -64,13 +64,13 @@ func startsSwitchover(v ha.View, d ha.Decision) bool {
 		d.Next.Epoch > v.Leadership.Epoch
 }
 
-// decideWithPause is ha.Decide, except that it ignores a switchover request until the target's port is probed and the
+// decideWithPause is ha.Decide, except that it ignores a switchover request until the target has confirmed and the
 // poolers are paused. It returns the view on which the decision is based.
 func (c *controller) decideWithPause(
 	ctx context.Context, cluster model.Cluster, instances []model.Instance, v ha.View,
 ) (ha.View, ha.Decision) {
 	d := ha.Decide(v)
-	if c.awaitsPortProbe(ctx, v, d) ||
+	if c.awaitsConfirmation(ctx, v, d) ||
 		(startsSwitchover(v, d) && !c.poolersPaused(ctx, cluster, instances, v.Leadership, false)) {
 		v.Request = nil
 		d = ha.Decide(v)

@@ -292,13 +292,3 @@ func (n *Node) serveCheckPorts(ctx context.Context, from string, ports []int) (m
 	attempts.Wait()
 	return answers, nil
 }
-
-// serveProbePort has the port of a local instance probed now, and returns its ha.Report.PortError.
-func (n *Node) serveProbePort(ctx context.Context, _, instance string) (string, error) {
-	a, err := n.agentOf(instance)
-	if err != nil {
-		return "", err
-	}
-	n.probePorts(ctx, []*agent{a})
-	return a.currentPort().failure, nil
-}

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/netip"
 	"strings"
@@ -105,14 +106,25 @@ type changedFirewall struct {
 }
 
 func (p changedFirewall) Call(_ context.Context, _, method string, in, out any) error {
-	if method == "probe-port" && in == "shop-1" {
-		*out.(*string) = p.failure
-		p.heartbeat(1, ha.Report{PortError: p.failure})
+	if method != "confirm-target" || in != "shop-1" {
+		return nil
 	}
+
+	var found confirmation
+	switch p.failure {
+	case "silent":
+		return errors.New("no response")
+	case "unready":
+		found.Readiness.StartError = p.failure
+	default:
+		found.PortError = p.failure
+	}
+	*out.(*confirmation) = found
+	p.heartbeat(1, ha.Report{PortError: found.PortError, Readiness: found.Readiness})
 	return nil
 }
 
-func TestSwitchoverProbesItsTargetAnew(t *testing.T) {
+func TestSwitchoverNeedsTheConfirmationOfItsTarget(t *testing.T) {
 	for _, c := range []struct {
 		to                model.Incarnation
 		before, now, want string
@@ -120,6 +132,9 @@ func TestSwitchoverProbesItsTargetAnew(t *testing.T) {
 		{"bbbbbbbb", "", "closed", "shop-1 cannot take over now: closed"},
 		{"", "", "closed", "cccccccc"},
 		{"bbbbbbbb", "closed", "", "bbbbbbbb"},
+		{"bbbbbbbb", "", "unready", "shop-1 cannot take over now: it could not start again"},
+		{"bbbbbbbb", "", "silent", "shop-1 cannot take over now: its host has not confirmed"},
+		{"", "", "silent", "cccccccc"},
 	} {
 		f := newFixture(t)
 		f.node.Peers = changedFirewall{f, c.now}

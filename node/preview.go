@@ -87,7 +87,7 @@ func (n *Node) PlanLeaderChange(ctx context.Context, change LeaderChange) (strin
 	}
 
 	v, d, err := n.preview(ctx, change.Cluster, request)
-	if !change.Failover && n.refreshPorts(ctx, v, d) {
+	if !change.Failover && n.confirmTargets(ctx, v, d, &request) {
 		v, d, err = n.preview(ctx, change.Cluster, request)
 	}
 	if err != nil || change.To != "" || !d.Accepted || d.Next == nil {
@@ -104,13 +104,16 @@ func (n *Node) PlanLeaderChange(ctx context.Context, change LeaderChange) (strin
 	return "", nil
 }
 
-// refreshPorts probes the ports on which the answer d to a switchover depends, and reports whether there are any.
-func (n *Node) refreshPorts(ctx context.Context, v ha.View, d ha.Decision) (probed bool) {
+// confirmTargets asks the instances on which the answer d to a switchover depends, and reports whether there are any.
+func (n *Node) confirmTargets(ctx context.Context, v ha.View, d ha.Decision, request *ha.Request) (asked bool) {
 	for _, m := range v.Members {
-		if v.Leadership.Phase.Stable() && dependsOnPort(v, d, &m) {
-			n.refreshPort(ctx, m.Host, m.Instance)
-			probed = true
+		if !v.Leadership.Phase.Stable() || !needsConfirmation(v, d, &m) {
+			continue
+		}
+		asked = true
+		if !n.confirmTarget(ctx, m.Host, m.Instance) {
+			request.Unconfirmed = append(request.Unconfirmed, m.Incarnation)
 		}
 	}
-	return probed
+	return asked
 }

@@ -17,7 +17,7 @@ type pendingRequest struct {
 	result    chan error
 	scheduled bool // no caller reads result, so a rejection is recorded as an event
 
-	probed []model.Incarnation // whose ports were probed for this request; owned by the controller
+	asked []model.Incarnation // to confirm that they are ready; owned by the controller
 }
 
 // LeaderChange is an operator request for an immediate switchover or failover.
@@ -137,6 +137,9 @@ func (n *Node) checkpoint(ctx context.Context, l model.Leadership, instances []m
 		host, known := n.Store.State().Host(i.Host)
 		if i.Incarnation != l.Primary || !known {
 			continue
+		}
+		if heard, _ := n.Observer.Report(i.Host, i.Name); heard.Report.Frozen || heard.Report.Details.Access.Unanswered {
+			continue // the session for it would never be opened
 		}
 		timeoutCtx, cancel := context.WithTimeout(ctx, requestTimeout)
 		if err := n.Peers.Call(timeoutCtx, host.API, "checkpoint", i.Name, nil); err != nil {

@@ -16,18 +16,20 @@ func (n *Node) Methods() map[string]peer.Method {
 		// Served by checkers.
 		"check-hosts":    peer.Handle(peer.ServersOnly, n.serveCheckHosts),
 		methodDiskFaults: peer.Handle(peer.AnyHost, n.serveDiskFaults),
+		"check-link":     peer.Handle(peer.ServersOnly, n.serveCheckLink),
+		"transfer":       peer.Handle(peer.AnyHost, serveTransfer),
 		"check-ports":    peer.Handle(peer.AnyHost, n.serveCheckPorts),
 
 		// Served by the host of an instance.
-		"source":        peer.Handle(peer.AnyHost, n.serveUpstream),
-		"probe":         peer.Handle(peer.AnyHost, n.serveProbe),
-		"failsafe":      peer.Handle(peer.AnyHost, n.serveFailsafe),
-		"reconcile":     peer.Handle(peer.ServersOnly, n.serveReconcile),
-		"refresh":       peer.Handle(peer.AnyHost, n.serveRefresh),
-		"probe-port":    peer.Handle(peer.ServersOnly, n.serveProbePort),
-		"checkpoint":    n.actionMethod(ha.Checkpoint),
-		"reload":        n.actionMethod(ha.Reload),
-		"resume-replay": n.actionMethod(ha.ResumeReplay),
+		"source":         peer.Handle(peer.AnyHost, n.serveUpstream),
+		"probe":          peer.Handle(peer.AnyHost, n.serveProbe),
+		"failsafe":       peer.Handle(peer.AnyHost, n.serveFailsafe),
+		"reconcile":      peer.Handle(peer.ServersOnly, n.serveReconcile),
+		"refresh":        peer.Handle(peer.AnyHost, n.serveRefresh),
+		"confirm-target": peer.Handle(peer.ServersOnly, n.serveConfirmTarget),
+		"checkpoint":     n.actionMethod(ha.Checkpoint),
+		"reload":         n.actionMethod(ha.Reload),
+		"resume-replay":  n.actionMethod(ha.ResumeReplay),
 
 		standby.MethodInspect: peer.Handle(peer.ServersOnly, n.serveInspect),
 

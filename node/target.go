@@ -3,37 +3,49 @@ package node
 import (
 	"context"
 	"slices"
+	"sync"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
 )
 
-// A firewall may have changed since the last periodic probe, so a switchover is decided only after a new one. As with
-// the pause of the poolers, the failover protocol merely sees a request that arrives later.
+// confirmTimeout is how long the host of a switchover's target has to confirm that it is ready.
+const confirmTimeout = requestTimeout * 2 / 3
 
-// awaitsPortProbe reports whether d answers a switchover request from an outdated probe. If so, it starts a new one in
-// the background, and the caller must decide again in a later round.
-func (c *controller) awaitsPortProbe(ctx context.Context, v ha.View, d ha.Decision) bool {
+// confirmation is what the target of a switchover has just found out about itself.
+type confirmation struct {
+	PortError string          `json:"portError,omitempty"`
+	Readiness model.Readiness `json:"readiness"`
+}
+
+// awaitsConfirmation reports whether d answers a switchover request from an outdated report. If so, it asks for a new
+// one in the background, and the caller must decide again in a later round.
+func (c *controller) awaitsConfirmation(ctx context.Context, v ha.View, d ha.Decision) bool {
 	if v.Request == nil || !v.Request.IsSwitchover() || !v.Leadership.Phase.Stable() {
 		return false
 	}
-	key := "port " + v.Leadership.Cluster
+	key := "confirm " + v.Leadership.Cluster
 	if !c.isFree(key) {
 		return true
 	}
 
 	c.node.mu.Lock()
 	request := c.node.requests[v.Leadership.Cluster]
+	outdated := request == nil || len(request.request.Unconfirmed) != len(v.Request.Unconfirmed)
 	c.node.mu.Unlock()
-	if request == nil { // withdrawn
+	if outdated { // it was withdrawn, or a host has failed to confirm since v was built
 		return true
 	}
 
 	for _, m := range v.Members {
-		if dependsOnPort(v, d, &m) && !slices.Contains(request.probed, m.Incarnation) {
-			request.probed = append(request.probed, m.Incarnation)
-			c.runAsync(ctx, requestTimeout, key, func(ctx context.Context) error {
-				c.node.refreshPort(ctx, m.Host, m.Instance)
-				return nil
+		if needsConfirmation(v, d, &m) && !slices.Contains(request.asked, m.Incarnation) {
+			request.asked = append(request.asked, m.Incarnation)
+			c.inquire(ctx, confirmTimeout, key, func(ctx context.Context) {
+				if !c.node.confirmTarget(ctx, m.Host, m.Instance) {
+					c.node.mu.Lock()
+					defer c.node.mu.Unlock()
+					request.request.Unconfirmed = append(request.request.Unconfirmed, m.Incarnation)
+				}
 			})
 			return true
 		}
@@ -41,14 +53,15 @@ func (c *controller) awaitsPortProbe(ctx context.Context, v ha.View, d ha.Decisi
 	return false
 }
 
-// dependsOnPort reports whether d makes m the target of a switchover, or may have refused it for its port. A refusal
-// counts only for an operator, since pgctl repeats its own requests.
-func dependsOnPort(v ha.View, d ha.Decision, m *ha.Member) bool {
+// needsConfirmation reports whether d makes m the target of a switchover, or may have refused it for what it has
+// reported. A refusal counts only for an operator, since pgctl repeats its own requests.
+func needsConfirmation(v ha.View, d ha.Decision, m *ha.Member) bool {
 	switch r := v.Request; {
 	case m.Incarnation == v.Leadership.Primary:
 		return false
 	case d.Rejection != nil:
-		return r.Reason == "" && m.Report.PortError != "" && (r.To == "" || r.To == m.Incarnation)
+		reported := m.Report.PortError != "" || m.Unready != ""
+		return r.Reason == "" && reported && m.HostStatus.Responsive() && (r.To == "" || r.To == m.Incarnation)
 	case !d.Accepted || d.Next == nil:
 		return false
 	case d.Next.Switchover != nil:
@@ -57,24 +70,45 @@ func dependsOnPort(v ha.View, d ha.Decision, m *ha.Member) bool {
 	return d.Next.Primary == m.Incarnation // the leader of a standby cluster
 }
 
-// refreshPort has the port of an instance probed, and waits for the heartbeat with the result. If the host does not
-// answer, its last report stands.
-func (n *Node) refreshPort(ctx context.Context, hostName, instance string) {
-	state := n.Store.State()
-	ctx, cancel := context.WithTimeout(ctx, 3*portRounds*portTimeout(state))
+// confirmTarget has an instance repeat its trials and the probe of its port, and waits for the heartbeat with the
+// results. It returns false if the host does not answer, or its heartbeats do not arrive.
+func (n *Node) confirmTarget(ctx context.Context, hostName, instance string) bool {
+	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
 	defer cancel()
 
-	var failure string
-	host, _ := state.Host(hostName)
-	if err := n.Peers.Call(ctx, host.API, "probe-port", instance, &failure); err != nil {
-		n.Log.Info("failed to probe the port of a switchover's target", "instance", instance, "error", err)
-		return
+	var found confirmation
+	host, _ := n.Store.State().Host(hostName)
+	if err := n.Peers.Call(ctx, host.API, "confirm-target", instance, &found); err != nil {
+		n.Log.Info("the target of a switchover has not confirmed that it is ready", "instance", instance, "error", err)
+		return false
 	}
 
-	for {
+	for began := n.Clock(); ; {
 		heard, _ := n.Observer.Report(hostName, instance)
-		if heard.Report.PortError == failure || !sleep(ctx, fastPoll, nil) {
-			return
+		same := heard.Report.PortError == found.PortError && heard.Report.Readiness.Equal(&found.Readiness)
+		superseded := n.Clock()-began-heard.Age > ha.CalmInterval // by a later trial or probe
+		if same || superseded {
+			return true
+		}
+		if !sleep(ctx, fastPoll, nil) {
+			return false
 		}
 	}
+}
+
+// serveConfirmTarget has a local instance try its next steps now, and its port probed.
+func (n *Node) serveConfirmTarget(ctx context.Context, _, instance string) (found confirmation, err error) {
+	a, err := n.agentOf(instance)
+	if err != nil {
+		return found, err
+	}
+
+	var probe sync.WaitGroup
+	probe.Go(func() { n.probePorts(ctx, []*agent{a}) })
+	found.Readiness, err = a.manager.ConfirmReadiness(ctx)
+	notify(a.wake)
+	probe.Wait()
+
+	found.PortError = a.currentPort().failure
+	return found, err
 }

@@ -37,6 +37,9 @@ func whatifCommand() *command {
 			return err
 		}
 
+		if out.Partial != "" {
+			s.progressf("partial view: %s", out.Partial)
+		}
 		if len(out.Losses) != 1 || len(host)+len(dc) == 0 {
 			return s.print(out, func(w io.Writer) { printLosses(w, out.Losses) })
 		}
@@ -93,6 +96,9 @@ func printLoss(w io.Writer, l api.Loss) {
 		}
 		for _, other := range c.Alternatives {
 			outcome += ", or to " + other.String()
+		}
+		if c.Risk != "" {
+			outcome += "; AT RISK: " + c.Risk
 		}
 
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", c.Name, commits, orDash(strings.Join(c.RoomOn, ",")), outcome)

@@ -225,6 +225,7 @@ func liveStatus(received node.InstanceReport, primaryLSN model.LSN) api.LiveStat
 		LimitsRaised:    r.Settings.LimitsRaised,
 		LastError:       r.LastError,
 		PortError:       r.PortError,
+		Readiness:       r.Readiness,
 		GuardArmed:      r.Armed,
 		FailsafePrimary: r.FailsafePrimary,
 		DiskFull:        r.DiskFull,

@@ -76,6 +76,10 @@ func (r Reporter) ClusterStatus(state *raftstore.State, c *model.Cluster) api.Cl
 
 	hosts := r.HostStatus()
 	diskFaults := map[string]model.DiskFaults{}
+	known := map[string]health.Host{}
+	for _, host := range used {
+		known[host.Name] = health.Host{Host: *host, Status: hosts[host.Name]}
+	}
 	for _, i := range instances {
 		diskFaults[i.Host] = hosts[i.Host].DiskFaults
 	}
@@ -94,6 +98,7 @@ func (r Reporter) ClusterStatus(state *raftstore.State, c *model.Cluster) api.Cl
 		Disks:          disks,
 		DiskFaults:     diskFaults,
 		Settings:       state.SettingValue,
+		Hosts:          known,
 		Drained:        drained,
 		Duplicated:     duplicated,
 		Followed:       followedBy(state, c),

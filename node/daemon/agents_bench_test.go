@@ -276,3 +276,9 @@ func (*simulated) AwaitExit(ctx context.Context) bool {
 	<-ctx.Done()
 	return false
 }
+
+func (*simulated) FetchFrom(context.Context, string, int) error { return nil }
+
+func (*simulated) ConfirmReadiness(context.Context) (model.Readiness, error) {
+	return model.Readiness{}, nil
+}

@@ -96,7 +96,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 	knownClients := clients.NewRegistry(env)
 	logReader := logs.NewReader(env)
 	snapshots := &kits.Snapshotter{Store: env.Store, Installation: d.Installation, RecordEvent: env.RecordEvent}
-	predictor := whatif.Deps{HostStatus: env.HostStatus, View: d.FailoverView, Servers: env.Store.Servers}
+	predictor := whatif.Deps{HostStatus: env.HostStatus, View: d.FailoverView, Store: env.Store, Peers: env.Peers}
 	measured := metrics.Components{
 		Version:          d.Version,
 		Identity:         d.Identity,

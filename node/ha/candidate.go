@@ -117,6 +117,8 @@ func (e *election) compare(a, b *Member) int {
 		trueFirst(a.Incarnation != lastFailedCandidate(&e.leadership),
 			b.Incarnation != lastFailedCandidate(&e.leadership)),
 		trueFirst(!a.portBlocked(), !b.portBlocked()),
+		trueFirst(a.Unready == "", b.Unready == ""),
+		cmp.Compare(a.Strands, b.Strands),
 		trueFirst(!a.Leaving, !b.Leaving),
 		trueFirst(a.Incarnation != e.failed, b.Incarnation != e.failed),
 		trueFirst(!a.Damaged, !b.Damaged),

@@ -16,6 +16,8 @@ type Decision struct {
 	Replace []model.Incarnation `json:"replace,omitempty"`
 	// Probers are the members that should probe the primary.
 	Probers []model.Incarnation `json:"probers,omitempty"`
+	// TestLink is the host whose link should be tested, or empty; see [HeartbeatTracker.RecordLinkTest].
+	TestLink string `json:"testLink,omitempty"`
 	// Resume lists the standbys whose paused WAL replay should be resumed.
 	Resume []model.Incarnation `json:"resume,omitempty"`
 	// Events are to be recorded. There is at least one if Next is set.

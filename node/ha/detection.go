@@ -8,6 +8,9 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
+// untilBlocked tells what ends the wait for a silent primary.
+const untilBlocked = "; it is replaced once the standbys have found it unable to commit for 10s"
+
 // primaryFailed reports whether the primary should be replaced, and why. A reason with failed == false
 // describes a suspicion that is not confirmed.
 func primaryFailed(v *View, primary *Member) (reason string, failed bool) {
@@ -33,7 +36,7 @@ func primaryFailed(v *View, primary *Member) (reason string, failed bool) {
 		return silence + ", and its commits are blocked: too few synchronous standbys are streaming " +
 			"and its daemon cannot replace them", true
 	case probes.Progress:
-		return silence + ", but standbys still receive WAL from it", false
+		return silence + ", but standbys still receive WAL from it; it stays while it can commit", false
 	case unreachable(v, primary):
 		return silence, true
 	case probes.Refused && !probes.Answered: // an answer outranks a refusal by a firewall
@@ -43,7 +46,7 @@ func primaryFailed(v *View, primary *Member) (reason string, failed bool) {
 	case blocked:
 		return silence + ", and PostgreSQL makes no progress", true
 	case primary.HostStatus.State == model.HostBusy:
-		return silence + ", but the host answers", false
+		return silence + ", but the host answers" + untilBlocked, false
 	}
 	return silence, false
 }
@@ -62,10 +65,16 @@ func reportedFailure(v *View, primary *Member) string {
 			name, r.StoreAge.Round(time.Second))
 	case cutOffByFirewall(v, primary):
 		return name + " has lost its standbys, and " + r.PortError
+	case carriesNoWAL(v, primary):
+		return name + " reaches no standby with its WAL: " + primary.HostStatus.DescribeLink(primary.Host)
+	case r.Frozen && admitsNobody(v, primary):
+		return "the postmaster of " + name + " is suspended, and admits no client"
 	case hung(v, primary) && !r.wasUp():
 		return fmt.Sprintf("startup of %s has made no progress for %s", name, primary.IdleFor.Round(time.Second))
 	case hung(v, primary):
 		return fmt.Sprintf("%s has been unresponsive for %s", name, r.HealthCheckAge.Round(time.Second))
+	case admitsNobody(v, primary):
+		return fmt.Sprintf("%s has answered no new connection for %s", name, r.HealthCheckAge.Round(time.Second))
 	case starved(v, primary):
 		return fmt.Sprintf("%s has waited for a CPU for %s", name, r.StarvedFor.Round(time.Second))
 	}
@@ -104,6 +113,20 @@ func hung(v *View, primary *Member) bool {
 	}
 	waited := r.CommitWait > 0 || probed || r.State != Running
 	return !probes.Progress && waited && r.HealthCheckAge-r.StarvedFor > limit && primary.IdleFor > limit
+}
+
+// admitsNobody reports whether the postmaster answers no new connection although it could have had a CPU, whatever old
+// sessions still write. A flood of clients, which would follow the primary, keeps the postmaster runnable or gets an
+// error, and so does not count. Unless it is known to be suspended, the standbys must have tried in vain too.
+func admitsNobody(v *View, primary *Member) bool {
+	r := &primary.Report
+	failingFor := r.HealthCheckAge - r.StarvedFor
+	if r.Frozen {
+		return r.wasUp() && failingFor > ConfirmedHangTimeout
+	}
+
+	probes, probed := mergeProbes(v, primary)
+	return r.State == Running && failingFor > HangTimeout && probed && !probes.Answered && !probes.Refused
 }
 
 // starved reports whether the primary has been without a CPU for so long that a standby would do better. The primaries

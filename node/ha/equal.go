@@ -19,6 +19,7 @@ func (r *Report) SameState(o *Report) bool {
 		r.NeedsWAL == o.NeedsWAL &&
 		r.DiskFull == o.DiskFull &&
 		r.PortError == o.PortError &&
+		r.Readiness.Equal(&o.Readiness) &&
 		r.DiskLevel == o.DiskLevel &&
 		r.ArchiveBacklog == o.ArchiveBacklog &&
 		r.Unresponsive == o.Unresponsive &&

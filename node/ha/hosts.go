@@ -27,6 +27,8 @@ type HostStatus struct {
 	Checkers []string `json:"checkers,omitempty"`
 	// FailingOver is true for ProgressTimeout after an election has begun for one of the host's primaries.
 	FailingOver bool `json:"failingOver,omitempty"`
+	// NoTransferTo lists the hosts that have just failed to fetch data from it, but not from each other.
+	NoTransferTo []string `json:"noTransferTo,omitempty"`
 	// DiskFaults lists the disks that the host has last reported as stalled or failed.
 	DiskFaults model.DiskFaults `json:"diskFaults,omitempty"`
 }
@@ -80,6 +82,7 @@ type hostEvidence struct {
 	askAt      map[string]time.Duration
 	electionAt time.Duration
 	disks      diskEvidence
+	link       linkEvidence
 }
 
 func (e *hostEvidence) recordLife(now, next time.Duration, answer Answer) {
@@ -120,6 +123,7 @@ func (h *HeartbeatTracker) Host(name string) HostStatus {
 	s := HostStatus{
 		Age: h.now - e.heardAt, Silence: max(h.now-e.due, 0), Checkers: e.checkers,
 		FailingOver: h.now-e.electionAt < ProgressTimeout, Unheard: h.hosts[name] == nil, DiskFaults: e.diskFaults(),
+		NoTransferTo: e.link.current(h.now),
 	}
 	if !s.Unheard && s.Age <= StandbyTimeout {
 		s.UpFor = h.now - e.heardSince

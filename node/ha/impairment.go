@@ -22,6 +22,8 @@ func (m *Member) impairment(version string) string {
 		return "its data is damaged"
 	case m.portBlocked():
 		return r.PortError
+	case m.Unready != "":
+		return m.Unready
 	case r.DiskLevel == disk.Full:
 		return "its disk is full"
 	case r.Collations.Mismatch:
@@ -47,12 +49,12 @@ func warnImpairments(d *Decision, v *View, primary *Member) {
 }
 
 // withoutImpaired drops the standbys on which a failover should not depend. One whose replay is paused could not follow
-// a new primary, and one whose port is blocked could not pass on the commits that only it has. They are kept if the
-// others are too few: they still flush what they acknowledge.
+// a new primary. One whose port is blocked could not pass on the commits that only it has, and one that is not ready
+// would have to be promoted for them. They are kept if the others are too few: they still flush what they acknowledge.
 func withoutImpaired(v *View, primary *Member, incarnations []model.Incarnation) []model.Incarnation {
 	impaired := func(incarnation model.Incarnation) bool {
 		m := v.member(incarnation)
-		return m.Report.ReplayPaused || m.portBlocked()
+		return m.Report.ReplayPaused || m.portBlocked() || m.Unready != ""
 	}
 	if !slices.ContainsFunc(incarnations, impaired) {
 		return incarnations

@@ -52,9 +52,11 @@ func runningStandbys(v *View, primary *Member) (running IncarnationSet, candidat
 // blockedAndReplaceable reports whether the port of m is blocked, and the other members have every acknowledged commit
 // and a better candidate.
 func blockedAndReplaceable(v *View, m *Member) bool {
-	if !m.portBlocked() {
-		return false
-	}
+	return m.portBlocked() && replaceable(v, m)
+}
+
+// replaceable reports whether the members other than m have every acknowledged commit, and a candidate.
+func replaceable(v *View, m *Member) bool {
 	running, candidates := runningStandbys(v, m)
 	return len(candidates) > 0 && hasElectionQuorum(&v.Leadership, running)
 }

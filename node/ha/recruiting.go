@@ -168,6 +168,9 @@ func resumable(v View, old *Member) bool {
 	if v.PhaseAge < ProgressTimeout && blockedAndReplaceable(&v, old) { // its standbys could not connect again
 		return false
 	}
+	if v.PhaseAge < ProgressTimeout && old.HostStatus.LinkIsFaulty() && replaceable(&v, old) {
+		return false
+	}
 	if old.Report.StoreAge+old.Age >= v.PhaseAge { // it would not learn that it has resumed
 		return false
 	}
@@ -213,8 +216,8 @@ func resume(v View, old *Member) Decision {
 
 // recruitsOf returns the members that take part in the election, as a list and as a set.
 //
-// A member that can neither be promoted nor share its WAL is left out if the others form a quorum that
-// includes a candidate: its extra WAL then holds no acknowledged commits. The member whose promotion just
+// A member that is not ready, or can neither be promoted nor share its WAL, is left out if the others form a quorum
+// that includes a candidate: its extra WAL then holds no acknowledged commits. The member whose promotion just
 // failed is left out likewise, but is the first to be taken back, since a retry may succeed. Cold recruits do not
 // do without it, since they may have been reverted.
 func recruitsOf(v View) ([]*Member, IncarnationSet) {
@@ -232,7 +235,7 @@ func recruitsOf(v View) ([]*Member, IncarnationSet) {
 		eligible, promotable := IncarnationSet{}, false
 		for _, m := range all {
 			wanted := l.Switchover != nil && l.Switchover.To == m.Incarnation
-			if wanted || m.Incarnation != failed && !cannotShareWAL(l, m) {
+			if wanted || m.Incarnation != failed && !cannotShareWAL(l, m) && m.Unready == "" {
 				others = append(others, m)
 				eligible[m.Incarnation] = true
 				promotable = promotable || wanted || m.promotionBlocker() == ""
@@ -460,6 +463,9 @@ func switchoverBlocker(v View, primary, m *Member) string {
 	}
 	if m.portBlocked() {
 		return m.Report.PortError
+	}
+	if reason := v.ReadinessBlocker(m); reason != "" {
+		return reason
 	}
 	if m.Report.outOfSpace() && !primary.Report.outOfSpace() {
 		return "its disk is full"

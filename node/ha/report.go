@@ -46,6 +46,7 @@ type Observation struct {
 	// These fields are documented in Report.
 	Unresponsive    bool
 	Frozen          bool
+	Readiness       model.Readiness
 	DiskLevel       disk.Level
 	ArchiveBacklog  bool
 	Archive         model.ArchivedWAL
@@ -167,6 +168,7 @@ func observedReport(obs *Observation) Report {
 		ArchiveBacklog:  obs.ArchiveBacklog,
 		Unresponsive:    obs.Unresponsive,
 		Frozen:          obs.Frozen,
+		Readiness:       obs.Readiness,
 		Primary:         obs.Primary,
 		Open:            obs.Open,
 		Opening:         obs.Opening,

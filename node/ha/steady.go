@@ -56,6 +56,11 @@ func decideSteady(v View) Decision {
 	}
 	d.Replace = append(d.Replace, incarnationsToReplace(v)...)
 	d.Probers = append(d.Probers, probers(v, primary)...)
+	if standbysStalledFor(&v, primary) > 0 {
+		d.TestLink = primary.Host
+		d.Waiting = fmt.Sprintf("no synchronous standby receives WAL; %s is replaced if the link of host %s is at fault, "+
+			"and otherwise the standbys leave the sync rule after %s", primary.Instance, primary.Host, StallTimeout)
+	}
 	warnCommitWait(&d, v, primary)
 	warnImpairments(&d, &v, primary)
 	return d
@@ -236,6 +241,11 @@ func advanceRuleChange(v View, primary *Member, wanted []model.Incarnation, acks
 
 func requestRule(v View, target model.SyncRule) Decision {
 	l := v.Leadership
+	if primary := v.member(l.Primary); target.Acks < l.EffectiveRule().Acks && isCutOffFromStore(primary) {
+		// It would have no effect there, and would forbid the failover that may be needed instead.
+		return Decision{Waiting: "the sync rule is lowered once " + primary.Instance + " receives updates from the servers"}
+	}
+
 	next := clone(l)
 	target.Version = nextVersion(&l)
 	joint := JointRule(ElectionRule(&l), target)
@@ -251,6 +261,8 @@ func requestRule(v View, target model.SyncRule) Decision {
 	}
 	return d
 }
+
+func isCutOffFromStore(m *Member) bool { return m != nil && m.Report.StoreAge > StandbyTimeout }
 
 func warnRemovals(d *Decision, v View, before, after model.SyncRule) {
 	for _, incarnation := range before.Standbys {

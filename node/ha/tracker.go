@@ -76,6 +76,7 @@ func (t *ClusterTracker) Observe(v *View, now time.Duration) {
 		t.unblockedAt = now
 	}
 	v.PhaseAge = now - t.since
+	v.judgeReadiness()
 	primary := v.member(l.Primary)
 	if primary != nil && primary.crashed() && primary.Age <= ContactTimeout && t.crashEpoch != l.Epoch {
 		t.crashEpoch = l.Epoch

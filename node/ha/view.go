@@ -75,6 +75,8 @@ type Request struct {
 	AllowSlotLoss bool `json:"allowSlotLoss,omitempty"`
 	// AllowCollationChange admits a switchover despite model.CollationReport.SwitchoverObstacle.
 	AllowCollationChange bool `json:"allowCollationChange,omitempty"`
+	// Unconfirmed lists the targets of a switchover whose hosts were asked in vain whether they are ready.
+	Unconfirmed []model.Incarnation `json:"unconfirmed,omitempty"`
 	// Pause, if not nil, pauses (true) or resumes (false) automatic failover.
 	Pause *bool `json:"pause,omitempty"`
 	// Reason describes a switchover that pgctl requested itself. The event appends " to INSTANCE".
@@ -115,6 +117,10 @@ type Member struct {
 	Age time.Duration `json:"age"`
 	// HostStatus is the verdict on Host.
 	HostStatus HostStatus `json:"hostStatus,omitzero"`
+	// Unready is why the member would not work as the primary, or not for long.
+	Unready string `json:"unready,omitempty"`
+	// Strands is the number of other members that could not replicate from it.
+	Strands int `json:"strands,omitempty"`
 	// StreamingFor is how long the standby has streamed from the primary without interruption in this epoch.
 	StreamingFor time.Duration `json:"streamingFor,omitempty"`
 	// StalledFor is how long the standby's flush LSN has stood still while behind the primary's.
@@ -167,6 +173,8 @@ type Report struct {
 	// PortError, if not empty, says which hosts cannot connect to the instance's port. No host that tried could. It
 	// remains while PostgreSQL is down.
 	PortError string `json:"portError,omitempty"`
+	// Readiness also remains while PostgreSQL is down.
+	Readiness model.Readiness `json:"readiness,omitzero"`
 	// DiskLevel is that of the fuller one. At disk.Full, a primary refuses writes but is otherwise healthy.
 	DiskLevel disk.Level `json:"diskLevel,omitempty"`
 	// ArchiveBacklog is true if a primary is short of space while it keeps much WAL that it cannot archive.

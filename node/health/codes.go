@@ -42,6 +42,21 @@ var (
 	codeDiskFailed = problems.Declare("disk-failed",
 		"The disk of an instance or its daemon returns errors, is read-only or is not mounted.")
 
+	codeCannotStart = problems.Declare("instance-cannot-start",
+		"PostgreSQL could not be started again, although it may still run.")
+	codeCannotTakeOver = problems.Declare("standby-cannot-take-over",
+		"A standby could neither take part in an election nor be promoted.")
+	codeCannotFollow = problems.Declare("instance-cannot-follow",
+		"An instance could open no new replication connection to a possible primary.")
+	codePrimaryUnrouted = problems.Declare("primary-no-route",
+		"The primary's host has no route to a network of clients, although a standby's has.")
+	codeStandbyUnrouted = problems.Declare("standby-no-route",
+		"A standby's host has no route to a network of clients, although another's has.")
+	codeLinkFaulty = problems.Declare("link-faulty",
+		"Small packets reach a host, but data does not.")
+	codeHostsPartitioned = problems.Declare("hosts-partitioned",
+		"The hosts of a standby and the primary work, but cannot reach each other.")
+
 	codeDuplicateHost = problems.Declare("duplicate-host",
 		"Two machines report as the host of an instance.")
 

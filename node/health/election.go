@@ -176,6 +176,11 @@ func (h *Check) checkStandby(i *model.Instance) {
 		if live.LastError != "" {
 			p.Reason = strings.TrimPrefix(p.Reason+"; the last attempt failed: "+live.LastError, "; ")
 		}
+	case live.Access.Unanswered:
+		p.Code = codeStandbyFailed
+		p.Message = i.Name + " is not responding"
+		p.Reason = "new connections get no answer"
+		p.Hint = "look for stopped or hung processes of PostgreSQL on host " + i.Host
 	case h.Leadership.Phase == model.Steady && !live.Streaming && !h.Unreachable(h.Leadership.Primary):
 		p.Code = codeStandbyNotStreaming
 		p.Message = i.Name + " is not streaming from the primary"

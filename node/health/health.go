@@ -40,6 +40,8 @@ type View struct {
 	Outlook map[string]string
 	// DiskFaults has the stalled and failed disks, by host.
 	DiskFaults map[string]model.DiskFaults
+	// Hosts has those of Instances, by name. Only their Host and Status are set.
+	Hosts map[string]Host
 
 	// Duplicated has those hosts of Instances that two machines report as.
 	Duplicated []model.Host
@@ -200,6 +202,9 @@ func (h *Check) checkAll() {
 			h.Concerning(api.ConcernRedundancy, func() { h.checkStandby(i) })
 		}
 		h.checkPort(i)
+		h.checkLink(i)
+		h.checkPartition(i)
+		h.checkReadiness(i)
 		h.checkReplay(i)
 		h.checkCollations(i)
 	}

@@ -37,7 +37,9 @@ type Host struct {
 func (h *Host) isSilent() bool { return h.Status.Absence() > api.HeartbeatTimeout }
 
 // canVote reports whether a server would take part in a decision of the Raft group now.
-func (h *Host) canVote() bool { return !h.isSilent() && h.RaftSilence <= api.HeartbeatTimeout }
+func (h *Host) canVote() bool {
+	return !h.isSilent() && h.RaftSilence <= api.HeartbeatTimeout && !h.Status.LinkIsFaulty()
+}
 
 // InstallationStatus returns the health of the Raft group, the hosts and whatever else belongs to no cluster. It is a
 // pure function of v.
@@ -118,7 +120,11 @@ func serverProblem(host *Host, left, servers int) api.Problem {
 		Reason:  "it has sent no heartbeat for " + formatAge(host.Status.Absence()),
 		Hint:    "start host " + host.Name + " or its pgctl daemon; if it is lost, add another host and remove this one",
 	}
-	if !host.isSilent() {
+	switch {
+	case host.Status.LinkIsFaulty():
+		p.Reason = host.Status.DescribeLink(host.Name)
+		p.Hint = linkHint
+	case !host.isSilent():
 		p.Reason = "it sends heartbeats, but has not answered the Raft leader for " + formatAge(host.RaftSilence)
 		p.Hint = "check the firewall of host " + host.Name + " for the Raft port, and the log of its daemon"
 	}

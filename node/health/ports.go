@@ -2,7 +2,6 @@ package health
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
@@ -34,19 +33,7 @@ func (h *Check) checkPort(i *model.Instance) {
 		p.Message = "the port of primary " + i.Name + " is unreachable"
 		p.Concern = ""
 		p.RootCause = true
-		if l.Phase.Stable() && slices.ContainsFunc(h.Instances, h.isReachableSuccessor) {
-			p.Hint += ", or switch over while a standby still streams"
-			p.Command = "pgctl switchover " + h.Cluster.Name
-		}
+		h.adviseSwitchover(&p)
 	}
 	h.Add(p)
-}
-
-// isReachableSuccessor reports whether i streams from the primary, may be promoted, and could then be connected to.
-func (h *Check) isReachableSuccessor(i *model.Instance) bool {
-	live := h.live[i.Incarnation]
-	tags := h.Cluster.Spec.Tags[i.Name]
-	eligible := i.Desired == model.DesiredRunning && !i.Damaged() && tags.PromotableAndDirect()
-	current := live.Streaming && !live.Lagging && !live.DiskFull && !h.Unreachable(i.Incarnation)
-	return eligible && current && live.PortError == ""
 }

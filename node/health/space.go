@@ -46,7 +46,7 @@ func (h *Check) explainUnattendedRefusal(p *api.Problem, primary *model.Instance
 
 // isRoomySuccessor reports whether a switchover to i would let writes go on.
 func (h *Check) isRoomySuccessor(i *model.Instance) bool {
-	return h.isReachableSuccessor(i) && h.live[i.Incarnation].DiskLevel == disk.Ample
+	return h.isReadySuccessor(i) && h.live[i.Incarnation].DiskLevel == disk.Ample
 }
 
 // explainFullStandby completes p for a standby whose disk is full.

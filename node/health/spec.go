@@ -261,12 +261,12 @@ func (h *Check) pendingChange(i *model.Instance) (api.Problem, bool) {
 			Reason:  "the primary has not included it in its failsafe check yet",
 			Concern: api.ConcernRedundancy,
 		}, true
-	case live.PortError != "": // which keeps it out of the sync rule; see checkPort
+	case live.PortError != "" || h.isUnready(i): // which keeps it out of the sync rule, and is reported as such
 	case l.Mode == model.Quorum && i.Incarnation != l.Primary && shouldBeSynchronous && !l.Rule.HasStandby(i.Incarnation):
 		return api.Problem{
 			Code:    codeStandbyNotSynchronous,
 			Message: i.Name + " is not a synchronous standby yet",
-			Reason:  "it has not been streaming long enough",
+			Reason:  "it joins once it has streamed and kept up for a while",
 			Concern: api.ConcernRedundancy,
 		}, true
 	}

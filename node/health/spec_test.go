@@ -18,7 +18,7 @@ func TestHealthPendingChanges(t *testing.T) {
 	}{
 		"a standby outside the rule": {func(v *health.View) {
 			v.Leadership.Rule.Standbys = v.Leadership.Rule.Standbys[:1]
-		}, "shop-3 is not a synchronous standby yet; reason: it has not been streaming long enough; " +
+		}, "shop-3 is not a synchronous standby yet; reason: it joins once it has streamed and kept up for a while; " +
 			"waiting for: shop-3 on host db3"},
 		"the same, no heartbeats": {func(v *health.View) {
 			v.Leadership.Rule.Standbys = v.Leadership.Rule.Standbys[:1]

@@ -59,7 +59,10 @@ func backgroundReconcilers(deps Deps, c *components) []BackgroundReconciler {
 		}
 	}
 	credentials := &credentialKeeper{env: c.env, secrets: c.secrets, changeIndex: deps.Changed}
+	readiness := builtIn("readiness", 0, time.Minute, c.observer.readiness)
+	readiness.Needs = []ha.Need{needReadinessInputs}
 	return append([]BackgroundReconciler{
+		readiness,
 		builtIn("acknowledged-wal", 0, time.Minute, recordAcknowledged(c.state)),
 		builtIn("diverged-wal", 10*time.Second, time.Minute, c.diverged),
 		builtIn("source", time.Second, sourceTimeout, c.observer.source),

@@ -139,6 +139,16 @@ func (m *manager) ProbePrimary(ctx context.Context, host string, port int) ha.Pr
 	return m.prober.probePrimary(ctx, host, port)
 }
 
+// FetchFrom implements node.Prober.
+func (m *manager) FetchFrom(ctx context.Context, host string, port int) error {
+	return control.Fetch(ctx, m.pg.Upstream(host, port, "pgctl-probe"), node.TransferSize)
+}
+
+// ConfirmReadiness implements node.Prober.
+func (m *manager) ConfirmReadiness(ctx context.Context) (model.Readiness, error) {
+	return m.observer.readiness.confirm(ctx)
+}
+
 // RecordFailsafePrimary durably records which primary includes this instance in its failsafe checks.
 func (m *manager) RecordFailsafePrimary(_ context.Context, primary model.Incarnation) error {
 	return m.state.updateLocal(func(l *ha.Local) { l.FailsafePrimary = primary })

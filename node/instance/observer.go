@@ -39,6 +39,7 @@ type observer struct {
 	space      *spaceKeeper
 	admission  *admissionMonitor
 	headroom   *headroomMonitor
+	readiness  *readinessKeeper
 
 	// The remaining fields carry over between observations. Only describe uses them, under stateStore.mu.
 	downSince       time.Duration
@@ -78,6 +79,7 @@ func (o *observer) observe(ctx context.Context, allowed reuse) node.Observation 
 	obs := node.Observation{PostgresStatus: ha.PostgresStatus{Directory: ha.NoDirectory, State: ha.Absent}}
 	obs.Local = o.state.snapshot().local
 	obs.Details.DivergedWAL = o.diverged.latest.Load()
+	obs.Readiness = o.readiness.current()
 	if !o.dataDir.check(&obs) {
 		return obs
 	}
@@ -259,6 +261,7 @@ func (o *observer) describeStandby(obs *node.Observation, seen control.Observati
 
 	if obs.Receiver == "" && obs.Upstream != "" {
 		obs.Details.UpstreamError = st.settings.upstreamError
+		obs.Details.UpstreamUnreachable = st.settings.upstreamUnreachable
 		obs.Detail = cmp.Or(obs.Detail, st.settings.upstreamError)
 	}
 

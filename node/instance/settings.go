@@ -24,6 +24,7 @@ type settingsStatus struct {
 	restartInPlace      bool     // a pending setting is lowered, which a switchover cannot apply
 	restartHeld         bool     // no change of the spec has caused any of pendingRestart
 	limitsRaised        bool     // a standby has higher limits than declared, to match its primary
+	upstreamUnreachable bool     // see model.InstanceDetails
 	upstreamError       string   // see model.InstanceDetails.UpstreamError
 	vacuumBlocker       string   // replication slot that holds back VACUUM
 	passwords           uint64   // see model.InstanceDetails.AppliedPasswords

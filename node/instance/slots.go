@@ -85,7 +85,10 @@ func (m *slotManager) recordUpstreamError(err error) {
 	if err != nil {
 		text = fmt.Sprintf("%.200s", untrusted.Line(err.Error()))
 	}
-	m.state.locked(func(st *protocolState) { st.settings.upstreamError = text })
+	m.state.locked(func(st *protocolState) {
+		st.settings.upstreamError = text
+		st.settings.upstreamUnreachable = control.IsUnreachable(err)
+	})
 }
 
 // beginRound reports whether a round is due, and if so counts it as done.

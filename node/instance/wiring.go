@@ -215,6 +215,9 @@ func (c *components) connect(deps Deps) {
 		collations: newCollationKeeper(c.env, deps.LiveStatus),
 	}
 	c.observer.admission = &admissionMonitor{env: c.env, cluster: c.cluster, activity: activity}
+	c.observer.readiness = &readinessKeeper{
+		env: c.env, cluster: c.cluster, address: deps.Address, liveStatus: deps.LiveStatus,
+	}
 
 	bootstrap := &bootstrapSteps{
 		env:        c.env,

@@ -5,10 +5,12 @@ package membership
 
 import (
 	"context"
+	"log/slog"
 	"sync"
 	"time"
 
 	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/internal/panics"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/gossip"
 	"github.com/pgctl/pgctl/node/peer"
@@ -137,6 +139,7 @@ func AskLeader(ctx context.Context, store *raftstore.Store, peers *peer.Client, 
 	defer watching.Wait()
 	defer cancel()
 	watching.Go(func() {
+		defer panics.ToLog(slog.Default(), "leader-watch")
 		for clock.Sleep(ctx, 100*time.Millisecond) == nil {
 			if store.Age() > askTimeout || store.Term() != leader.term {
 				cancel()

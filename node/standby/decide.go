@@ -218,6 +218,9 @@ func (v *View) decideRequest(leader *ha.Member) ha.Decision {
 	case to == nil || !v.canLead(to):
 		return ha.Decision{Rejection: model.Errorf(model.CodeConflict, "no such standby can take over now").
 			WithHint("see pgctl status %s", name)}
+	case v.ReadinessBlocker(to) != "":
+		return ha.Decision{Rejection: model.Errorf(model.CodeConflict,
+			"%s cannot take over now: %s", to.Instance, v.ReadinessBlocker(to))}
 	case to.Report.PortError != "":
 		return ha.Decision{Rejection: model.Errorf(model.CodeConflict,
 			"%s cannot take over now: %s", to.Instance, to.Report.PortError)}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"syscall"
+	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -56,6 +57,16 @@ func (i *Instance) ProbePrimary(ctx context.Context, primary config.Upstream) Pr
 func CheckUpstream(ctx context.Context, upstream config.Upstream) error {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
+	return TryLogin(ctx, upstream)
+}
+
+// loginTimeout leaves a busy server time to answer.
+const loginTimeout = 5 * time.Second
+
+// TryLogin is like [CheckUpstream], but waits for up to five seconds.
+func TryLogin(ctx context.Context, upstream config.Upstream) error {
+	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
+	defer cancel()
 
 	conn, err := dialUpstream(ctx, upstream, session.Physical("pgctl-probe"))
 	if err == nil {
@@ -71,6 +82,23 @@ func CheckUpstream(ctx context.Context, upstream config.Upstream) error {
 		err = syscall.ETIMEDOUT
 	}
 	return fmt.Errorf("cannot connect to %s port %d: %w", upstream.Host, upstream.Port, err)
+}
+
+// IsUnreachable reports whether an error of [CheckUpstream] means that the network gave no answer.
+func IsUnreachable(err error) bool {
+	return errors.Is(err, syscall.ETIMEDOUT) || errors.Is(err, syscall.EHOSTUNREACH) || errors.Is(err, syscall.ENETUNREACH)
+}
+
+// Fetch logs in to another member, and has it send size bytes. It fails with the error of pgx.
+func Fetch(ctx context.Context, member config.Upstream, size int) error {
+	conn, err := dialMember(ctx, member)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = conn.Close(ctx) }()
+
+	var data string
+	return conn.QueryRow(ctx, fmt.Sprintf("select repeat('x', %d)", size)).Scan(&data)
 }
 
 // FreeSlot terminates the upstream's WAL sender that holds this standby's slot, if it is more than a second

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -134,7 +135,7 @@ func (h *Handle) TryWALReceiver() error {
 }
 
 // ReadinessInputs returns a value that changes with the files on which the results of the Try methods usually depend.
-// It only examines their inodes. The generated configuration is not among them.
+// The settings that a failover changes are not among them.
 func (h *Handle) ReadinessInputs() string {
 	var inputs strings.Builder
 	describe := func(path string, withContents bool) {
@@ -156,6 +157,9 @@ func (h *Handle) ReadinessInputs() string {
 	for _, dir := range h.promotionDirs() {
 		describe(dir, false)
 	}
+
+	conf, _ := h.Files().ReadFile(h.file(confName)) // TryStart reports that
+	fmt.Fprintln(&inputs, crc32.ChecksumIEEE([]byte(withoutGenerated(string(conf)))))
 	return inputs.String()
 }
 

@@ -23,7 +23,8 @@ const (
 	currentLag = 16 << 20
 )
 
-// replay is the failover protocol of one cluster after a loss. It plays the part of agents that succeed at every step.
+// replay is the failover protocol of one cluster after a loss. It plays the part of agents, which succeed at every step
+// unless they have tried it in vain; see model.Readiness.
 type replay struct {
 	ha.View
 	waiting string // of the last decision
@@ -40,7 +41,7 @@ func newReplay(v ha.View, lost func(host string) bool) *replay {
 	primary := r.member(v.Leadership.Primary)
 	for n := range r.Members {
 		m := &r.Members[n]
-		if lost(m.Host) || !m.HostStatus.Responsive() {
+		if lost(m.Host) || !takesPart(m) {
 			m.Age = longAgo
 			m.HostStatus = ha.HostStatus{State: model.HostUnreachable, Age: longAgo, Silence: longAgo}
 			continue
@@ -69,6 +70,11 @@ func newReplay(v ha.View, lost func(host string) bool) *replay {
 		})
 	}
 	return r
+}
+
+// takesPart reports whether the agent of m would learn of a decision, and be heard.
+func takesPart(m *ha.Member) bool {
+	return m.HostStatus.Responsive() && !m.HostStatus.LinkIsFaulty() && m.Report.StoreAge <= ha.FenceAfter
 }
 
 func (r *replay) isCurrent(primary, m *ha.Member) bool {
@@ -139,6 +145,10 @@ func (r *replay) act() {
 
 		m.Report.Epoch = l.Epoch
 		switch {
+		case l.Phase == model.Recruiting && m.Report.Readiness.PromotionError != "":
+			m.IdleFor = longAgo
+		case l.Phase == model.Promoting && m != primary && m.Report.Readiness.FollowError(l.Primary) != "":
+			m.IdleFor = longAgo
 		case l.Phase == model.Recruiting:
 			if c := l.CatchUp; c != nil && c.Incarnation == m.Incarnation {
 				m.Report.End = r.member(c.From).Report.End
@@ -169,6 +179,9 @@ func (r *replay) blocker(raftQuorum bool) string {
 		return r.explain()
 	case primary.Report.PortError != "":
 		return primary.Instance + " would be the primary, but " + primary.Report.PortError
+	case len(r.LackedRoutes(primary)) > 0:
+		return primary.Instance + " would be the primary, but its host has no route to the clients in " +
+			strings.Join(r.LackedRoutes(primary), ", ")
 	case !raftQuorum && l.UsesLease() && slices.ContainsFunc(r.Members, func(m ha.Member) bool { return m.Age > 0 }):
 		return "without a Raft quorum, its primary keeps its lease only while all instances are reachable"
 	}
@@ -191,11 +204,32 @@ func (r *replay) blocker(raftQuorum bool) string {
 
 // explain returns why there would be no primary, without the first clause of the decision, which restates the loss.
 func (r *replay) explain() string {
+	for _, m := range r.Members {
+		if cause := m.Report.Readiness.PromotionError; works(&m) && cause != "" {
+			return m.Instance + " could not take part in the election: " + cause
+		}
+	}
+
 	if _, rest, found := strings.Cut(r.waiting, "; "); found && r.Leadership.Phase == model.Steady {
 		r.waiting = rest
 	}
 	reason, _, _ := strings.Cut(r.waiting, "; to accept data loss")
 	return cmp.Or(reason, "no instance can take over")
+}
+
+// risk returns api.ClusterLoss.Risk for a cluster that has a primary.
+func (r *replay) risk() string {
+	primary := r.member(r.Leadership.Primary)
+	if cause := primary.Report.Readiness.StartError; cause != "" {
+		return primary.Instance + " could not start again: " + cause
+	}
+	for _, m := range r.Members {
+		cause := m.Report.Readiness.FollowError(primary.Incarnation)
+		if cause != "" && works(&m) && m.Incarnation != primary.Incarnation {
+			return m.Instance + " could not replicate from " + primary.Instance + ": " + cause
+		}
+	}
+	return ""
 }
 
 // predict returns the effect of a loss on the cluster of v, apart from room.
@@ -221,6 +255,7 @@ func predict(v ha.View, source model.Standby, lost func(host string) bool, raftQ
 		out.Outcome = api.LossStops
 		return out
 	}
+	out.Risk = r.risk()
 
 	for range v.Members {
 		winner := r.member(r.Leadership.Primary)

@@ -52,6 +52,15 @@ func TestPredict(t *testing.T) {
 		standby.Report.Replayed += 100
 		standby.HighWater = standby.Report.End
 	}
+	removed := func(v *ha.View) {
+		v.Members[1].Report.Readiness.PromotionError = "no binary"
+		v.Members[2].Report.Readiness.PromotionError = "no binary"
+	}
+	unrouted := func(v *ha.View) { v.Members[1].Report.Readiness.Unrouted = []string{"10.8.0.0/16"} }
+	rejected := func(v *ha.View) {
+		v.Members[1].Report.Readiness.Logins = []model.LoginFault{{To: "cccccccc", Error: "rejected"}}
+		v.Members[2].Report.Readiness.Logins = []model.LoginFault{{To: "bbbbbbbb", Error: "rejected"}}
+	}
 	for _, c := range []struct {
 		name, hosts, lost string
 		edit              func(*ha.View)
@@ -75,6 +84,9 @@ func TestPredict(t *testing.T) {
 		{"only standby without quorum", "ab", "b", nil, true, "stops: commits wait for a lost standby"},
 		{"firewall", "abc", "a", firewall, false, "failsOver c"},
 		{"only into a firewall", "ab", "a", firewall, false, "stops: shop-b would be the primary, but its port is closed"},
+		{"package removed", "abc", "a", removed, false, "stops: shop-b could not take part in the election: no binary"},
+		{"no route", "ab", "a", unrouted, false, "stops: shop-b would be the primary, but its host has no route"},
+		{"no login", "abc", "a", rejected, false, "failsOver risky b c"},
 		{"lagging standby", "abc", "a", lagging, false, "failsOver c"},
 		{"a few bytes behind", "abc", "a", func(v *ha.View) { v.Members[1].Report.End.LSN-- }, false, "failsOver b c"},
 		{"ahead of the primary's report", "abc", "a", reportedLater, false, "failsOver b c"},
@@ -96,6 +108,9 @@ func TestPredict(t *testing.T) {
 		got := string(out.Outcome)
 		if out.MayLoseCommits {
 			got += " lossy"
+		}
+		if out.Risk != "" {
+			got += " risky"
 		}
 		if out.NewPrimary != nil {
 			got += " " + out.NewPrimary.Host

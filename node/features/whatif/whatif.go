@@ -3,6 +3,7 @@
 package whatif
 
 import (
+	"context"
 	"maps"
 	"net/http"
 	"slices"
@@ -11,6 +12,8 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/placement"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/membership"
+	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/placer"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/raftstore"
@@ -20,7 +23,8 @@ import (
 type Deps struct {
 	HostStatus func() map[string]ha.HostStatus
 	View       func(cluster string) (ha.View, bool) // see node.Node.CurrentView
-	Servers    func() ([]raftstore.ServerInfo, error)
+	Store      *raftstore.Store
+	Peers      *peer.Client
 }
 
 // Routes returns the route of predictions.
@@ -40,24 +44,45 @@ func (d Deps) serve(w http.ResponseWriter, r *http.Request, view server.View) er
 	if err != nil {
 		return err
 	}
-	f, err := d.capture(view.State)
-	if err != nil {
-		return err
+
+	out := api.WhatIf{Meta: view.Meta}
+	leads := d.Store.IsLeader()
+	if leads || membership.AskLeader(r.Context(), d.Store, d.Peers, methodPredict, losses, &out.Losses) != nil {
+		if !leads {
+			out.Partial = "the Raft leader has not answered, so this rests on the heartbeats that one server receives"
+		}
+		out.Losses, err = d.predictAll(r.Context(), "", losses)
+		if err != nil {
+			return err
+		}
 	}
 
 	visible := map[string]bool{}
 	for c := range view.Clusters() {
 		visible[c.Name] = true
 	}
-	for n := 0; n < len(losses) && r.Context().Err() == nil; n++ {
+	for n := range out.Losses {
+		loss := &out.Losses[n]
+		loss.Clusters = slices.DeleteFunc(loss.Clusters, func(c api.ClusterLoss) bool { return !visible[c.Name] })
+	}
+	return server.WriteJSON(w, view.Meta, out)
+}
+
+// methodPredict is the peer RPC that predictAll serves. The Raft leader's heartbeats would decide a real failover.
+const methodPredict = "predict-losses"
+
+// predictAll fills in losses, and returns them.
+func (d Deps) predictAll(ctx context.Context, _ string, losses []api.Loss) ([]api.Loss, error) {
+	f, err := d.capture(d.Store.State())
+	if err != nil {
+		return nil, err
+	}
+
+	for n := 0; n < len(losses) && ctx.Err() == nil; n++ {
 		f.predict(&losses[n])
 		f.findRoom(&losses[n])
-		losses[n].Clusters = slices.DeleteFunc(losses[n].Clusters, func(c api.ClusterLoss) bool { return !visible[c.Name] })
 	}
-	if err := r.Context().Err(); err != nil {
-		return err
-	}
-	return server.WriteJSON(w, view.Meta, api.WhatIf{Meta: view.Meta, Losses: losses})
+	return losses, ctx.Err()
 }
 
 // Risks tells which single losses would stop a cluster.
@@ -120,14 +145,14 @@ type fleet struct {
 	state     *raftstore.State
 	status    map[string]ha.HostStatus
 	centers   map[string]string // by host
-	voters    []string
+	voters    []raftstore.ServerInfo
 	views     map[string]ha.View // of the running clusters
 	primaries map[string]int     // by host
 	hosts     []placement.Host   // filled by the first findRoom
 }
 
 func (d Deps) capture(state *raftstore.State) (*fleet, error) {
-	servers, err := d.Servers()
+	servers, err := d.Store.Servers()
 	if err != nil {
 		return nil, err
 	}
@@ -145,7 +170,7 @@ func (d Deps) capture(state *raftstore.State) (*fleet, error) {
 	}
 	for _, s := range servers {
 		if s.Voter {
-			f.voters = append(f.voters, s.Name)
+			f.voters = append(f.voters, s)
 		}
 	}
 
@@ -171,9 +196,10 @@ func (f *fleet) lostIn(loss *api.Loss) func(host string) bool {
 // predict fills in loss, except for room.
 func (f *fleet) predict(loss *api.Loss) {
 	lost := f.lostIn(loss)
-	for _, name := range f.voters {
+	for _, voter := range f.voters {
 		loss.Voters++
-		if !lost(name) && f.status[name].Responsive() {
+		status := f.status[voter.Name]
+		if !lost(voter.Name) && status.Responsive() && !status.LinkIsFaulty() && voter.Silence <= api.HeartbeatTimeout {
 			loss.VotersLeft++
 		}
 	}

@@ -114,6 +114,8 @@ func (w *World) onObserve(h int, id uint64) {
 	observed := w.observe(h)
 	w.reuseObservation(h, &observed, &l)
 	observed.DiskFull = a.diskFull
+	observed.Frozen = w.isSuspended(h)
+	observed.Readiness = w.Readiness[h]
 	if a.observed.State != ha.Running && observed.Primary {
 		a.port.failure = ""
 	}
@@ -352,7 +354,7 @@ func (w *World) onHealthCheck(h int) {
 		a.loginEnds = w.now + w.login(h)
 	}
 	switch {
-	case a.observed.State != ha.Running || x.pg.state != ha.Running || x.stalledUntil > w.now:
+	case a.observed.State != ha.Running || x.pg.state != ha.Running || x.stalledUntil > w.now || w.isSuspended(h):
 		a.starvedFor += ha.CheckDelay(a.checkedAt, w.now)
 	case a.loginEnds > w.now+ha.CheckInterval:
 		a.starvedFor += w.now - max(a.checkedAt, a.healthyAt)
@@ -374,6 +376,7 @@ func (w *World) onProbe(h int) {
 	x.agent.probeDeadline = w.now + ha.CheckInterval
 	switch peer := &w.hosts[to]; {
 	case !w.reaches(h, to) || !w.reaches(to, h) || peer.frozenUntil > w.now || w.firewalled(to),
+		w.isSuspended(to), !w.carriesData(h, to),
 		peer.pg.state != ha.Down && w.login(to) > ha.CheckInterval:
 		w.after(ha.CheckInterval, evProbeTimeout, h, int32(x.pg.flushed), x.generation)
 		return

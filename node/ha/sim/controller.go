@@ -19,6 +19,7 @@ type controller struct {
 	proposal    proposal
 	request     *ha.Request
 	requestedAt time.Duration
+	linkTest    linkTest
 	tracedWait  string // last waitReason written to the trace
 	waitReason  string // Decision.Waiting of the last decision
 }
@@ -127,6 +128,7 @@ func (w *World) evaluate(s int) {
 			w.after(w.latency()+w.localDelay(), evProbe, h, 0, w.hosts[h].generation)
 		}
 	}
+	w.testLink(s, d.TestLink)
 	for _, incarnation := range d.Resume {
 		w.requestResume(s, now.hostOf(incarnation))
 	}

@@ -32,6 +32,11 @@ var Corners = map[string]func(*Options){
 		o.LastingPauses, o.Strict = true, o.Strict || o.Seed%2 == 1 && o.Tags == Options{}.Tags // see drawExtended
 	},
 	"firewall": func(o *Options) { o.add(Firewall, 2) },
+	"unready": func(o *Options) {
+		o.add(Firewall, 2)
+		o.LinkFaults = true
+		o.Readiness[o.Seed%uint64(o.Instances)].StartError = "a library is missing"
+	},
 	"reverted": func(o *Options) { o.addReverts(rand.New(rand.NewPCG(o.Seed, 14))) },
 	"restored": func(o *Options) { o.add(StoreRestored, 4) },
 }

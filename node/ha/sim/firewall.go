@@ -9,6 +9,11 @@ import (
 // raiseFirewall drops new connections to PostgreSQL on h for some time. If established is set, the replication
 // connections to it break too.
 func (w *World) raiseFirewall(h int, duration time.Duration, established bool) {
+	if w.LinkFaults {
+		w.breakLink(h, duration)
+		return
+	}
+
 	w.hosts[h].firewallUntil = max(w.hosts[h].firewallUntil, w.now+duration)
 	for i, c := range w.conns {
 		if established && c.sending && int(c.up) == h {

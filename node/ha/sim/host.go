@@ -30,6 +30,9 @@ type host struct {
 	machine       *machine
 	generation    uint64 // incremented when the daemon starts or exits
 
+	linkFaultyUntil time.Duration // until then, large packets are lost
+	suspendedPID    uint64        // see isSuspended
+
 	applied        int           // index into raft.versions of the local store copy
 	contactAt      time.Duration // last contact with a server
 	source         int           // server that a non-voting host replicates from

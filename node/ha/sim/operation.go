@@ -374,7 +374,7 @@ func (w *World) recordShutdown(h int, o *operation) {
 // daemon.
 func (w *World) finishStop(h int) {
 	p := &w.hosts[h].pg
-	if !p.stopping || !w.flush(h) {
+	if !p.stopping || w.isSuspended(h) || !w.flush(h) {
 		return
 	}
 	for i := range w.conns {

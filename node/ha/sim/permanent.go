@@ -82,6 +82,7 @@ func (w *World) heal() {
 		x.fullUntil, x.pg.sessionsUntil = min(x.fullUntil, w.now), 0
 		w.slow[h], x.stuttersUntil, x.machine.starvedUntil = 0, 0, 0
 		x.firewallUntil = 0
+		x.linkFaultyUntil = 0
 		w.unblockReplay(h)
 		if !w.LastingPauses {
 			w.resumeReplay(h)

@@ -50,6 +50,9 @@ func (w *World) connect(h int) {
 		w.Permanent == NoWALSenders && w.broken == int(to.host)+1 {
 		return
 	}
+	if !w.carriesData(h, int(to.host)) || w.isSuspended(int(to.host)) {
+		return
+	}
 	if busy := slices.ContainsFunc(w.conns, func(c conn) bool {
 		return c.sending && c.up == to.host && c.incarnation == down.incarnation // a slot has one connection (P5)
 	}); (busy || !slices.Contains(up.slots, down.incarnation)) && !mutation.StandbyCountedTwice.On() {
@@ -117,6 +120,9 @@ func (w *World) onStream(i int) {
 	if !c.sending || !c.receiving || !w.reaches(int(c.up), int(c.down)) ||
 		w.hosts[c.up].frozenUntil > w.now || w.intN(100) < w.walLoss {
 		return // retried by retransmit
+	}
+	if !w.carriesData(int(c.up), int(c.down)) {
+		return
 	}
 	if w.outOfSpace(int(c.down)) {
 		w.endReceiver(i)

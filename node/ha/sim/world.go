@@ -44,6 +44,8 @@ type Options struct {
 	Primaries        [8]int                     // of other clusters, by host
 	Preference       [8]int                     // see ha.Member; by host
 	LogicalSlot      [8]bool                    // by host, whether its running PostgreSQL has a logical slot
+	Readiness        [8]model.Readiness         // by host, what its instance reports
+	LinkFaults       bool                       // the fault Firewall loses large packets instead
 	MassFailover     bool                       // other clusters are failing over all the time
 	OnDecision       func(ha.View, ha.Decision) // if not nil, called for each proposed leadership change
 }
