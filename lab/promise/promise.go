@@ -6,7 +6,8 @@
 //   - H2. When the cause is gone, service returns, at the latest after the command that the status gives.
 //   - H3. Without a fault, there is no problem and no error event.
 //   - H4. The outage that an event reports is within 2 s of the client's.
-//   - H5. No problem or event tells of a revert before the lab has made one.
+//   - H5. With a fault in place, what whatif predicts for the loss of the primary's host is what then happens.
+//   - H6. No problem or event tells of a revert before the lab has made one.
 package promise
 
 import (
@@ -44,6 +45,9 @@ type Fault struct {
 // Check fails if a promise is broken. Each line of the error begins with the name of one.
 func Check(t Timeline, f Fault) error {
 	failures := []error{t.checkRecovery(), t.checkQuiet(), t.checkNoFalseRevert()}
+	for _, p := range t.Predictions {
+		failures = append(failures, p.check())
+	}
 	for _, o := range t.outages() {
 		if o.length() >= notable && !f.NoQuorum {
 			failures = append(failures, t.checkReported(o))
@@ -132,6 +136,33 @@ func (t Timeline) checkQuiet() error {
 	return nil
 }
 
+// FailoverLimit is the time within which a failover is guaranteed; see docs/guides/failover.md.
+const FailoverLimit = 30 * time.Second
+
+// Prediction is what whatif has said about the loss of the primary's host, and what happened.
+type Prediction struct {
+	Loss api.ClusterLoss
+	Lost time.Time // when the host lost power
+	// Successor is the instance on which a new client has committed within FailoverLimit, if any.
+	Successor string
+}
+
+func (p Prediction) check() error {
+	var named []string
+	if p.Loss.NewPrimary != nil {
+		for _, i := range append([]api.InstanceRef{*p.Loss.NewPrimary}, p.Loss.Alternatives...) {
+			named = append(named, i.Instance)
+		}
+	}
+
+	stopped := p.Loss.Outcome == api.LossStops && p.Successor == ""
+	if stopped || slices.Contains(named, p.Successor) {
+		return nil
+	}
+	return fmt.Errorf("H5: for the loss at %s, whatif said %s %v, but the successor was %q",
+		clock(p.Lost), p.Loss.Outcome, named, p.Successor)
+}
+
 // RevertCodes are the problems that tell of a host that went back in time, or of a copy of one.
 var RevertCodes = []model.ProblemCode{
 	"instance-reverted", "commits-missing", "repository-ahead", "second-writer", "store-reverted",
@@ -142,13 +173,13 @@ func (t Timeline) checkNoFalseRevert() error {
 	isRevert := func(code model.ProblemCode) bool { return slices.Contains(RevertCodes, code) }
 	for _, s := range t.Samples {
 		if tooEarly(s.At) && slices.ContainsFunc(s.codes(), isRevert) {
-			return fmt.Errorf("H5: at %s no host had been reverted, but %s said: %s", clock(s.At), s.Server, s)
+			return fmt.Errorf("H6: at %s no host had been reverted, but %s said: %s", clock(s.At), s.Server, s)
 		}
 	}
 
 	for _, e := range t.Events {
 		if tooEarly(e.At) && (isRevert(e.Code) || strings.HasPrefix(e.Kind.String(), "revert.")) {
-			return fmt.Errorf("H5: at %s no host had been reverted, but the event %s: %s", clock(e.At), e.Kind, e.Message)
+			return fmt.Errorf("H6: at %s no host had been reverted, but the event %s: %s", clock(e.At), e.Kind, e.Message)
 		}
 	}
 	return nil

@@ -113,10 +113,17 @@ func TestCheck(t *testing.T) {
 			i.NoQuorum = true
 			i.silenceServers(0)
 		}},
-		{"revert that never was", "H5", func(i *incident) {
+		{"promised failover that never came", "H5", func(i *incident) {
+			loss := api.ClusterLoss{Outcome: api.LossFailsOver, NewPrimary: &api.InstanceRef{Instance: "shop-1"}}
+			i.Predictions = []Prediction{{Loss: loss}}
+		}},
+		{"failover that was ruled out", "H5", func(i *incident) {
+			i.Predictions = []Prediction{{Loss: api.ClusterLoss{Outcome: api.LossStops}, Successor: "shop-1"}}
+		}},
+		{"revert that never was", "H6", func(i *incident) {
 			i.Samples[50].Problems = []api.Problem{{Code: "instance-reverted"}}
 		}},
-		{"event before the revert", "H5", func(i *incident) {
+		{"event before the revert", "H6", func(i *incident) {
 			i.Reverted = second(45)
 			i.Events[1].Code = "instance-reverted"
 		}},

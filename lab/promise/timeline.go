@@ -26,6 +26,8 @@ type Timeline struct {
 	Deliveries []Delivery
 	Events     []model.Event // of the cluster, the hosts and the installation
 	Notes      []Note
+
+	Predictions []Prediction
 }
 
 // Attempt is the outcome of opening a connection and committing a row.

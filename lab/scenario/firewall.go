@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/pgctl/pgctl/lab/hosts"
 )
 
 // The ends of nftables rules that match PostgreSQL's port.
@@ -49,14 +51,8 @@ func firewallScenarios() []Scenario {
 // behindFirewall runs then while the victim's host has a rule for the cluster's port.
 func behindFirewall(rule string, then fault) fault {
 	return func(ctx context.Context, r *run) error {
-		script := fmt.Sprintf("add table inet fw; add chain inet fw in { type filter hook input priority 0; }; "+
-			"add rule inet fw in tcp dport %d %s", r.port(), rule)
-		if err := r.victim.host.ChangeFirewall(ctx, script); err != nil {
-			return err
-		}
-
-		err := then(ctx, r)
-		return errors.Join(err, r.victim.host.ChangeFirewall(context.WithoutCancel(ctx), "delete table inet fw"))
+		firewall := change{rules: "add rule inet fw in tcp dport $PORT " + rule}
+		return r.withChange(ctx, []hosts.Host{r.victim.host}, firewall, func() error { return then(ctx, r) })
 	}
 }
 

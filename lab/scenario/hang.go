@@ -16,6 +16,10 @@ func hangScenarios() []Scenario {
 			fault: hangPostgres(selectPrimary),
 		},
 		{
+			Name: "postmaster suspended while old sessions write", MaxGap: failoverGap, causes: primaryLost,
+			fault: suspendPostmaster,
+		},
+		{
 			Name: "PostgreSQL hangs on both standbys", NoFailover: true, MaxGap: failoverGap, causes: standbysLost,
 			fault: hangPostgres(selectStandbys),
 		},
@@ -46,6 +50,14 @@ func hangPostgres(selectHosts hostSelector) fault {
 		}
 		return r.signalPostgres(ctx, "CONT", all)
 	}
+}
+
+func suspendPostmaster(ctx context.Context, r *run) error {
+	suspension := change{
+		cause:  `head -n 1 $PGDATA/postmaster.pid | tee /run/suspended | xargs kill -STOP`,
+		repair: `xargs kill -CONT < /run/suspended || true`, // it is usually killed
+	}
+	return r.withChange(ctx, []hosts.Host{r.primaryHost()}, suspension, func() error { return r.expectFailover(ctx) })
 }
 
 func crashStandbys(ctx context.Context, r *run) error {

@@ -36,6 +36,8 @@ func All() []Scenario {
 		scenarios,
 		hangScenarios(),
 		firewallScenarios(),
+		linkScenarios(),
+		latentScenarios(),
 		impostorScenarios(),
 		headroomScenarios(),
 		waitingScenarios(),

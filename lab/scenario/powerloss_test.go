@@ -36,7 +36,7 @@ func TestReportedWorkSurvivesPowerLoss(t *testing.T) {
 	w.mustRunSSH("up", "-f", list)
 	w.cyclePower("h1")
 	w.awaitShell("h1", "systemctl is-active pgctl-guard", "active")
-	w.awaitDoctor("the only host responds")
+	w.awaitDoctor("the only host is set up")
 
 	configuration := w.shell("h1", "cat /etc/pgctl/pgctl.toml")
 	w.mustRunSSH("host", "uninstall", "h1")
