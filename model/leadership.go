@@ -125,6 +125,10 @@ type Switchover struct {
 	Released  bool          `json:"released,omitempty"` // To cannot take over directly; a normal election follows
 	Lossy     bool          `json:"lossy,omitempty"`    // the operator accepted the loss of acknowledged commits
 	Fence     bool          `json:"fence,omitempty"`    // despite Lossy, wait until From can no longer commit
+
+	// ElectionAge is how long the election of this epoch had run when a manual failover was requested. It is for display
+	// only.
+	ElectionAge time.Duration `json:"electionAge,omitempty"`
 }
 
 // CatchUp makes the recruit Incarnation stream missing WAL from the recruit From, which is ahead but is not
@@ -184,6 +188,9 @@ type TimelineRecord struct {
 // zero while the change is in progress.
 type FailoverDurations struct {
 	Detection time.Duration `json:"detection,omitempty"` // last sign of the former primary to start of election
+	// BeforeRequest is how much longer the outage had lasted when a switchover or a manual failover was requested.
+	BeforeRequest time.Duration `json:"beforeRequest,omitempty"`
+
 	Election  time.Duration `json:"election,omitempty"`  // until a candidate was chosen
 	Promotion time.Duration `json:"promotion,omitempty"` // until it was promoted and had enough standbys
 	Opening   time.Duration `json:"opening,omitempty"`   // until it accepted clients
@@ -191,7 +198,7 @@ type FailoverDurations struct {
 
 // Total returns the sum of all stages.
 func (t FailoverDurations) Total() time.Duration {
-	return t.Detection + t.Election + t.Promotion + t.Opening
+	return t.Detection + t.BeforeRequest + t.Election + t.Promotion + t.Opening
 }
 
 // Leadership is a cluster's leader lock and the replicated state of its failover protocol. Each agent derives
@@ -214,6 +221,7 @@ type Leadership struct {
 	CatchUp       *CatchUp         `json:"catchUp,omitempty"` // only while recruiting
 	Scheduled     *ScheduledTask   `json:"scheduled,omitempty"`
 	DetectionTime time.Duration    `json:"detectionTime,omitempty"` // time taken to detect the last failure
+	BeforeRequest time.Duration    `json:"beforeRequest,omitempty"` // see FailoverDurations
 	History       []TimelineRecord `json:"history,omitempty"`       // oldest first
 	SystemID      string           `json:"systemID,omitempty"`
 	Revision      uint64           `json:"revision"` // store index of the last change

@@ -119,8 +119,8 @@ func printTimelines(w io.Writer, d api.ClusterDetail, events []model.Event) {
 		names[i.Incarnation] = i.Name
 	}
 
-	fmt.Fprintln(w,
-		"TIMELINE\tTIME\tEPOCH\tPRIMARY\tSTATE\tSWITCHPOINT\tDURATION\tDETECTION\tELECTION\tPROMOTION\tOPENING\tCHOICE")
+	fmt.Fprintln(w, "TIMELINE\tTIME\tEPOCH\tPRIMARY\tSTATE\tSWITCHPOINT\t"+
+		"DURATION\tDETECTION\tBEFORE REQUEST\tELECTION\tPROMOTION\tOPENING\tCHOICE")
 	for _, r := range d.Leadership.History {
 		primary := names[r.Primary]
 		if primary == "" {
@@ -130,9 +130,9 @@ func printTimelines(w io.Writer, d api.ClusterDetail, events []model.Event) {
 		if r.Switch > 0 {
 			at = fmt.Sprintf("%d@%s", r.Parent, r.Switch)
 		}
-		durations := []string{"-", "-", "-", "-", "-"}
+		durations := []string{"-", "-", "-", "-", "-", "-"}
 		if p := r.Durations; p.Opening > 0 {
-			for i, t := range []time.Duration{p.Total(), p.Detection, p.Election, p.Promotion, p.Opening} {
+			for i, t := range []time.Duration{p.Total(), p.Detection, p.BeforeRequest, p.Election, p.Promotion, p.Opening} {
 				durations[i] = t.Round(10 * time.Millisecond).String()
 			}
 		}

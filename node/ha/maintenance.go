@@ -61,6 +61,26 @@ func unaccounted(v *View, measured time.Duration) time.Duration {
 	return 0
 }
 
+// durationsSoFar returns those of the change of primary whose election is running.
+func durationsSoFar(v *View) model.FailoverDurations {
+	l := &v.Leadership
+	d := model.FailoverDurations{Detection: l.DetectionTime, BeforeRequest: l.BeforeRequest, Election: v.PhaseAge}
+	if l.Switchover != nil {
+		d.Election = max(d.Election-l.Switchover.ElectionAge, 0)
+	}
+	d.Election += unaccounted(v, d.Total())
+	return d
+}
+
+// noteManualRequest keeps the time until now from counting for the election that an operator has just asked for.
+func noteManualRequest(v *View, next *model.Leadership) {
+	d := durationsSoFar(v)
+	next.BeforeRequest = d.BeforeRequest + d.Election
+	if next.Epoch == v.Leadership.Epoch { // so the age of the phase goes on
+		next.Switchover.ElectionAge = v.PhaseAge
+	}
+}
+
 // recordOpening completes the failover durations in the timeline history once the new primary has opened.
 func recordOpening(v View, primary *Member) (Decision, bool) {
 	l := v.Leadership
@@ -78,6 +98,7 @@ func recordOpening(v View, primary *Member) (Decision, bool) {
 		d    time.Duration
 	}{
 		{"detection", durations.Detection},
+		{"before the request", durations.BeforeRequest},
 		{"election", durations.Election},
 		{"promotion", durations.Promotion},
 		{"opening", durations.Opening},

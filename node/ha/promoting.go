@@ -55,8 +55,7 @@ func promote(v View, best *Member, reason string) Decision {
 	next.Phase = model.Promoting
 	next.Primary = best.Incarnation
 	next.ChosenAt = best.position()
-	durations := model.FailoverDurations{Detection: next.DetectionTime, Election: v.PhaseAge}
-	durations.Election += unaccounted(&v, durations.Total())
+	durations := durationsSoFar(&v)
 	next.History = append(next.History, model.TimelineRecord{
 		Timeline: number, Epoch: next.Epoch, Primary: best.Incarnation,
 		Parent: best.position().Timeline, State: model.TimelineAllocated, Reason: reason,

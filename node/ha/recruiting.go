@@ -481,6 +481,10 @@ func switchoverBlocker(v View, primary, m *Member) string {
 func recruitingFor(v View, p *model.Switchover) model.Leadership {
 	next := clone(v.Leadership)
 	next.Epoch, next.Phase, next.Primary, next.Switchover, next.DetectionTime = next.Epoch+1, model.Recruiting, "", p, 0
+	next.BeforeRequest = 0
+	if p != nil {
+		next.BeforeRequest = unaccounted(&v, 0)
+	}
 	return next
 }
 
@@ -529,6 +533,7 @@ func manualFailover(v View) Decision {
 	}
 	next.Switchover = &model.Switchover{From: l.Rule.Primary, To: r.To, Released: true, Lossy: r.AllowDataLoss}
 	next.CatchUp = nil
+	noteManualRequest(&v, &next)
 	d := commit(v, next, model.SeverityError, model.EventFailoverManual, r.To,
 		"operator requested a failover to %s", to.Instance)
 	d.Accepted = true

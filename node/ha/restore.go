@@ -59,6 +59,7 @@ func electionAfterRestore(v View, to *Member) model.Leadership {
 	next.Epoch = max(max(l.Epoch, highestEpoch(v))+restoreGap, model.Epoch(l.Revision)*restoreGap)
 	next.Phase, next.Primary, next.SteadyEpoch = model.Recruiting, "", l.Epoch // disregard earlier elections
 	next.ColdStart = ""
+	next.BeforeRequest = 0
 	trustOnly(&next, to.Incarnation)
 	adoptTimeline(&next, to)
 	fence := model.TimelineRecord{

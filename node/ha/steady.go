@@ -127,6 +127,7 @@ func startFailover(v View, primary *Member, reason string) Decision {
 		}
 	}
 	next.DetectionTime += unaccounted(&v, next.DetectionTime)
+	next.BeforeRequest = 0
 	return announceElection(commit(v, next, model.SeverityError, model.EventPrimaryFailed, l.Primary, "%s", reason))
 }
 

@@ -139,13 +139,14 @@ func (f *facts) timelines() (all []period) {
 		}
 
 		d := r.Durations
-		replacesPrimary := previous > 0 && d.Detection+d.Election > 0
+		untilChosen := d.Detection + d.BeforeRequest + d.Election
+		replacesPrimary := previous > 0 && untilChosen > 0
 		previous = r.Epoch
 		if !replacesPrimary {
 			continue
 		}
 
-		from := r.At.Add(-d.Detection - d.Election)
+		from := r.At.Add(-untilChosen)
 		all = append(all, period{from: from, to: from.Add(d.Total()), promotions: []model.TimelineRecord{r}})
 	}
 	return all

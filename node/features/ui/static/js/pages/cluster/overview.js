@@ -306,8 +306,9 @@ function history({ leadership, instances }) {
   const names = new Map(instances.map((i) => [i.incarnation, i.name]));
   /** @type {(r: API.TimelineRecord) => [name: string, ms: number][]} */
   const stages = (r) => (r.durations.opening ? Object.entries(r.durations).map(([name, ns]) => [name, ns / 1e6]) : []);
+  const label = (name) => (name === "beforeRequest" ? "before the request" : name);
   const total = (r) => stages(r).length === 0 ? null :
-    h("span", { title: stages(r).map(([name, ms]) => `${name} ${duration(ms)}`).join(", ") },
+    h("span", { title: stages(r).map(([name, ms]) => `${label(name)} ${duration(ms)}`).join(", ") },
       duration(stages(r).reduce((sum, [, ms]) => sum + ms, 0)));
   /** @type {Column<API.TimelineRecord>[]} */
   const columns = [
