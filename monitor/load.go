@@ -159,7 +159,7 @@ func (m *minute) period() *load.Period {
 	}
 
 	for a, samples := range m.activities {
-		wait := "CPU"
+		wait := load.CPU
 		if a.wait != "" {
 			wait = a.waitType + ":" + a.wait
 		}
@@ -168,7 +168,11 @@ func (m *minute) period() *load.Period {
 			query = load.QueryName(a.query, false)
 		}
 		for n, name := range [...]string{wait, query, a.user, a.application, a.database} { // as in pgview.Dimensions
-			p.Tables[n].Add(cmp.Or(strings.ToValidUTF8(name, "\uFFFD"), "(none)"), load.Usage{Samples: samples})
+			u := load.Usage{Samples: samples}
+			if pgview.Dimensions[n] == pgview.ByQuery {
+				u.Waits = load.WaitsOf(a.waitType, samples)
+			}
+			p.Tables[n].Add(cmp.Or(strings.ToValidUTF8(name, "\uFFFD"), "(none)"), u)
 		}
 	}
 	return p

@@ -72,12 +72,26 @@ type LoadRow struct {
 	Before *Usage `json:"before,omitempty"`
 }
 
-// Usage is a mean over a range. All values but sessions come from pg_stat_statements, and exist only for queries.
+// Usage is a mean over a range. All values but sessions exist only for queries. The rates come from pg_stat_statements.
 type Usage struct {
 	Sessions float64 `json:"sessions"`
 	Calls    float64 `json:"calls,omitempty"`  // per second
 	TimeMs   float64 `json:"timeMs,omitempty"` // execution time per second
 	Rows     float64 `json:"rows,omitempty"`   // per second
+
+	// CallMs is the time per call. It is absent without calls.
+	CallMs float64 `json:"callMs,omitempty"`
+	// CallSampled is true if CallMs is estimated from the samples, because they show far more time than TimeMs. That
+	// leaves out planning, the commit, and most waits for the lock of a table.
+	CallSampled bool `json:"callSampled,omitempty"`
+	// Waits says what the sampled sessions waited for, beginning with the largest share.
+	Waits []Wait `json:"waits,omitempty"`
+}
+
+// A Wait is a part of the samples of a query.
+type Wait struct {
+	Type    string `json:"type"` // wait_event_type as in pg_stat_activity, "CPU" for none, or "(other)"
+	Percent int    `json:"percent"`
 }
 
 // Load is the greater of the two estimates of active sessions: samples miss short statements, and pg_stat_statements

@@ -192,7 +192,7 @@ func FuzzQueryName(f *testing.F) {
 
 func FuzzDecodeTable(f *testing.F) {
 	p := NewPeriod(epoch, true)
-	p.Table(pgview.ByQuery).Add("q", Usage{1, 2, 3, 4})
+	p.Table(pgview.ByQuery).Add("q", Usage{1, 2, 3, 4, WaitsOf("Lock", 1)})
 	_, detail := p.encode(queriesPerMinute)
 	f.Add(detail)
 	f.Fuzz(func(_ *testing.T, detail []byte) { decodeTable(detail, 1, func([]byte, Usage) {}) })
@@ -219,7 +219,7 @@ func BenchmarkMonth(b *testing.B) {
 		p.Cores = 16
 		for range 100 {
 			p.Table(pgview.ByQuery).Add(queries[zipf.Uint64()],
-				Usage{random.Int64N(20), random.Int64N(1e4), random.Int64N(1e5), random.Int64N(20e6)})
+				Usage{random.Int64N(20), random.Int64N(1e4), random.Int64N(1e5), random.Int64N(20e6), Waits{5, 1}})
 			for _, d := range []pgview.Dimension{pgview.ByWait, pgview.ByUser, pgview.ByApplication, pgview.ByDatabase} {
 				p.Table(d).Add(fmt.Sprint(d, "-", random.IntN(20)), Usage{Samples: random.Int64N(20)})
 			}

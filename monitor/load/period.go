@@ -23,16 +23,17 @@ const (
 	quarterDay = 6 * Hour
 )
 
-// Usage is a sum over a period. All but Samples come from pg_stat_statements.
+// Usage is a sum over a period. All but Samples and Waits come from pg_stat_statements.
 type Usage struct {
 	Samples int64 `json:"s,omitempty"` // in which a session was active, so about seconds
 	Calls   int64 `json:"c,omitempty"`
 	Rows    int64 `json:"r,omitempty"`
 	Micros  int64 `json:"t,omitempty"` // of execution
+	Waits   Waits `json:"w,omitzero"`  // only for a query
 }
 
 func (u Usage) plus(v Usage) Usage {
-	return Usage{u.Samples + v.Samples, u.Calls + v.Calls, u.Rows + v.Rows, u.Micros + v.Micros}
+	return Usage{u.Samples + v.Samples, u.Calls + v.Calls, u.Rows + v.Rows, u.Micros + v.Micros, u.Waits.plus(v.Waits)}
 }
 
 // weight corresponds to [pgview.Usage.Load].
@@ -94,7 +95,7 @@ func (p *Period) Table(d pgview.Dimension) Table {
 
 // The summary of a record. Its detail has a section for each dimension: a length in bytes, then for each entry the
 // length of the name, the name and the fields of Usage. All numbers are signed varints. A record repeats its names,
-// which the compression of the segment undoes.
+// which the compression of the segment undoes. A last section, which older records lack, has the Waits of each query.
 const (
 	sumStart = iota
 	sumPrimary
@@ -113,6 +114,7 @@ func (p *Period) encode(queries int) (summary []int64, detail []byte) {
 		summary = append(summary, *field)
 	}
 
+	var waits []byte
 	for n, table := range p.Tables {
 		if pgview.Dimensions[n] == pgview.ByQuery {
 			table = table.top(queries)
@@ -127,10 +129,26 @@ func (p *Period) encode(queries int) (summary []int64, detail []byte) {
 			for _, v := range [...]int64{u.Samples, u.Calls, u.Rows, u.Micros} {
 				section = binary.AppendVarint(section, v)
 			}
+			if pgview.Dimensions[n] == pgview.ByQuery {
+				waits = u.Waits.appendTo(waits)
+			}
 		}
-		detail = append(binary.AppendVarint(detail, int64(len(section))), section...)
+		detail = appendSection(detail, section)
 	}
-	return summary, detail
+	return summary, appendSection(detail, waits)
+}
+
+func appendSection(detail, section []byte) []byte {
+	return append(binary.AppendVarint(detail, int64(len(section))), section...)
+}
+
+// sectionOf returns the nth section of detail, which is empty if there is none.
+func sectionOf(detail []byte, n int) history.Decoder {
+	d := history.Decoder{Data: detail}
+	for range n {
+		d.Bytes(d.Count())
+	}
+	return history.Decoder{Data: d.Bytes(d.Count())}
 }
 
 // decodeHead returns the period of a record, without tables.
@@ -152,15 +170,16 @@ func decodeHead(r history.Record) (p Period, ok bool) {
 // decodeTable calls entry for each one in the nth section of detail, up to any that is malformed. name shares memory
 // with detail.
 func decodeTable(detail []byte, n int, entry func(name []byte, u Usage)) {
-	d := history.Decoder{Data: detail}
-	for range n {
-		d.Bytes(d.Count())
+	var waits history.Decoder
+	if n == slices.Index(pgview.Dimensions[:], pgview.ByQuery) {
+		waits = sectionOf(detail, len(pgview.Dimensions))
 	}
 
-	section := history.Decoder{Data: d.Bytes(d.Count())}
+	section := sectionOf(detail, n)
 	for len(section.Data) > 0 {
 		name := section.Bytes(section.Count())
 		u := Usage{Samples: section.Int(), Calls: section.Int(), Rows: section.Int(), Micros: section.Int()}
+		u.Waits = decodeWaits(&waits)
 		if section.Err == nil {
 			entry(name, u)
 		}

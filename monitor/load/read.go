@@ -228,13 +228,37 @@ func Merge(q Query, parts []Part) pgview.Load {
 	}
 
 	for name, u := range all {
-		out.Rows = append(out.Rows, pgview.LoadRow{Name: name, Usage: pgview.Usage{
-			Sessions: mean(u.Samples, out.Seconds), Calls: mean(u.Calls, out.Seconds), Rows: mean(u.Rows, out.Seconds),
-			TimeMs: mean(u.Micros, 1000*out.Seconds),
-		}})
+		out.Rows = append(out.Rows, pgview.LoadRow{Name: name, Usage: u.over(out.Seconds)})
 	}
 	sortRows(out.Rows, func(r pgview.LoadRow) float64 { return r.Load() })
 	return out
+}
+
+// over returns the means of u in a range with so many seconds.
+func (u Usage) over(seconds int64) pgview.Usage {
+	out := pgview.Usage{
+		Sessions: mean(u.Samples, seconds),
+		Calls:    mean(u.Calls, seconds),
+		Rows:     mean(u.Rows, seconds),
+		TimeMs:   mean(u.Micros, 1000*seconds),
+		Waits:    u.Waits.shares(),
+	}
+	switch {
+	case u.Calls <= 0:
+	case u.refutesExecutionTime():
+		out.CallMs = mean(1000*u.Samples, u.Calls)
+		out.CallSampled = true
+	default:
+		out.CallMs = mean(u.Micros, 1000*u.Calls)
+	}
+	return out
+}
+
+// refutesExecutionTime reports whether the samples exceed twice the execution time by more than chance explains. See
+// change for the standard error. Two samples can always be chance.
+func (u Usage) refutesExecutionTime() bool {
+	expected := 2 * float64(u.Micros) / 1e6
+	return float64(u.Samples) > expected+3*math.Sqrt(expected)+2
 }
 
 // mergePoints returns the steps that have samples. Primaries follow one another, whereas standbys run side by side.

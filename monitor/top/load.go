@@ -76,11 +76,11 @@ func sparkline(l pgview.Load) string {
 }
 
 func loadTable(by pgview.Dimension, rows []pgview.LoadRow) [][]string {
-	perCall := func(total float64, u pgview.Usage) string {
+	rowsPerCall := func(u pgview.Usage) string {
 		if u.Calls == 0 {
 			return absent
 		}
-		return amount(total / u.Calls)
+		return amount(u.Rows / u.Calls)
 	}
 	callRate := func(u pgview.Usage) string {
 		if u.Calls == 0 {
@@ -97,8 +97,9 @@ func loadTable(by pgview.Dimension, rows []pgview.LoadRow) [][]string {
 	if by == pgview.ByQuery {
 		columns = append(columns,
 			column{"CALLS/s", callRate},
-			column{"ms/CALL", func(u pgview.Usage) string { return perCall(u.TimeMs, u) }},
-			column{"ROWS/CALL", func(u pgview.Usage) string { return perCall(u.Rows, u) }})
+			column{"ms/CALL", timePerCall},
+			column{"ROWS/CALL", rowsPerCall},
+			column{"WAITS", mainWaits})
 	}
 
 	table := make([][]string, len(rows)+1)
@@ -117,6 +118,28 @@ func loadTable(by pgview.Dimension, rows []pgview.LoadRow) [][]string {
 		table[n+1] = append(table[n+1], printable(r.Name))
 	}
 	return table
+}
+
+func timePerCall(u pgview.Usage) string {
+	switch {
+	case u.Calls == 0:
+		return absent
+	case u.CallSampled:
+		return "~" + amount(u.CallMs)
+	}
+	return amount(u.CallMs)
+}
+
+// mainWaits names the two largest.
+func mainWaits(u pgview.Usage) string {
+	if len(u.Waits) == 0 {
+		return absent
+	}
+	var parts []string
+	for _, w := range u.Waits[:min(len(u.Waits), 2)] {
+		parts = append(parts, fmt.Sprintf("%s %d%%", printable(w.Type), w.Percent))
+	}
+	return strings.Join(parts, ", ")
 }
 
 // amount keeps the decimals that matter.

@@ -20,6 +20,10 @@ const COLORS = ["blue", "good", "amber", "violet", "teal", "red", "pink"];
 const sessions = (n) => (n > 0 && n < 0.005 ? "<0.01" : number(n, 2));
 /** @param {API.Usage} u */
 const loadOf = (u) => Math.max(u.sessions, (u.timeMs ?? 0) / 1000); // as pgview.Usage.Load
+/** @param {API.Usage} u */
+const timePerCall = (u) => (u.callSampled ? "~" : "") + duration(u.calls ? u.callMs ?? 0 : null);
+/** @param {API.Usage} u */
+const mainWaits = (u) => u.waits?.slice(0, 2).map((w) => `${w.type} ${w.percent}%`).join(", ") ?? MISSING;
 /** @param {API.Mark} mark */
 const markText = ({ kind, text }) => h("span.key", { class: MARKS[kind]?.color }, sentence(text));
 /** @param {API.Load} load */
@@ -88,8 +92,9 @@ function loadTable(load, show) {
     column("Sessions", "Mean number of active sessions", (u) => sessions(loadOf(u))),
     ...(isQuery ? [
       column("Calls/s", "From pg_stat_statements", (u) => (u.calls ? compact(u.calls) : MISSING)),
-      column("Time per call", "From pg_stat_statements", (u) => duration(perCall(u.timeMs, u))),
+      column("Time per call", "From pg_stat_statements, or with ~ from the samples if those show more", timePerCall),
       column("Rows per call", "From pg_stat_statements", (u) => compact(perCall(u.rows, u))),
+      column("Waits", "What the sampled sessions waited for", mainWaits),
     ] : []),
   ];
   /** @param {API.Range} r */
