@@ -73,8 +73,8 @@ func (o outcome) status(progress string) status {
 		message += fmt.Sprintf("; %s is %s", ops[0], ops[0].Phase)
 	}
 
-	stuck := len(o.health.Problems) > 0 &&
-		!slices.ContainsFunc(o.health.Problems, func(p api.Problem) bool { return !p.NeedsOperator })
+	problems := o.health.WithoutWarnings().Problems
+	stuck := len(problems) > 0 && !slices.ContainsFunc(problems, func(p api.Problem) bool { return !p.NeedsOperator })
 	phase := phaseRunning
 	switch {
 	case o.invalid != nil:

@@ -60,6 +60,8 @@ type InstanceDetails struct {
 	ToCopy int64 `json:"toCopy,omitempty"`
 	// WALStep says what a restore does, such as "replaying WAL", while those bytes are WAL rather than data.
 	WALStep string `json:"walStep,omitempty"`
+	// Blockers are the transactions that hold up the instance's clients or VACUUM.
+	Blockers Blockers `json:"blockers,omitzero"`
 	// Warmth is set on a standby that has a list of the primary's hot blocks, and on a new primary that loads them.
 	Warmth Warmth `json:"warmth,omitzero"`
 	// Archived is the LSN below which the primary has archived all WAL, also with the team's archive command.
@@ -113,6 +115,7 @@ func (d *InstanceDetails) SameProgress(o *InstanceDetails) bool {
 	return d.Copied == o.Copied &&
 		d.ToCopy == o.ToCopy &&
 		d.WALStep == o.WALStep &&
+		d.Blockers == o.Blockers &&
 		d.Warmth == o.Warmth &&
 		d.Archived == o.Archived &&
 		d.ArchiveError == o.ArchiveError &&

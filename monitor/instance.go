@@ -69,6 +69,8 @@ type instance struct {
 	growth []statementGrowth // that load has not counted yet
 	load   loadCounter
 
+	blockers blockerFinder
+
 	logins        Logins
 	loginsChanged bool // the processes may differ from logins
 
@@ -130,6 +132,8 @@ func (i *instance) scan(ctx context.Context, now time.Time, interval time.Durati
 		return
 	}
 	i.listProcesses(&request, watched)
+	request.preparedWaiter = i.blockers.preparedWaiter
+	i.blockers.preparedWaiter = 0
 	if request.find {
 		i.foundAt = now
 	}
@@ -281,6 +285,9 @@ func (i *instance) merge(r queryResult, now time.Time) {
 		}
 	}
 
+	if r.prepared != nil {
+		i.blockers.prepared = *r.prepared
+	}
 	if r.sql {
 		i.mergeActivity(r, now)
 	}

@@ -82,7 +82,7 @@ func (r *row) process(at int64) pgview.Process {
 
 	n := &r.numbers
 	t := &r.texts
-	p := pgview.Process{
+	return pgview.Process{
 		PID:              r.pid,
 		Started:          max(n[colStarted], 0),
 		Type:             t[colType],
@@ -103,14 +103,17 @@ func (r *row) process(at int64) pgview.Process {
 		User:             t[colUser],
 		Application:      t[colApplication],
 		Client:           t[colClient],
+		BlockedBy:        r.blockedBy(),
 	}
+}
 
-	for field := range strings.SplitSeq(t[colBlockedBy], ",") {
+func (r *row) blockedBy() (pids []int) {
+	for field := range strings.SplitSeq(r.texts[colBlockedBy], ",") {
 		if pid, err := strconv.Atoi(field); err == nil {
-			p.BlockedBy = append(p.BlockedBy, pid)
+			pids = append(pids, pid)
 		}
 	}
-	return p
+	return pids
 }
 
 func scaled(v, unit int64) *int64 {

@@ -101,6 +101,7 @@ type instanceMoment struct {
 	watchedAt   *atomic.Int64
 	load        pgview.CurrentLoad
 	logins      Logins
+	blockers    model.Blockers
 }
 
 // New returns a sampler, which does nothing until Run is called.
@@ -209,6 +210,7 @@ func (l *loop) sample(ctx context.Context, now time.Time) {
 	loginsChanged := false
 	for name, i := range l.instances {
 		i.publish(now)
+		i.blockers.update(i.latest, now)
 		if i.publishLogins() {
 			loginsChanged = true
 		}
@@ -224,6 +226,7 @@ func (l *loop) sample(ctx context.Context, now time.Time) {
 			watchedAt:   &i.watchedAt,
 			load:        i.load.recent,
 			logins:      i.logins,
+			blockers:    i.blockers.found,
 		}
 	}
 

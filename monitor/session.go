@@ -40,6 +40,8 @@ type queryRequest struct {
 	statistics bool
 	statements bool // include top statements in the statistics
 	postgres   bool // clients have used database postgres since the last statistics
+
+	preparedWaiter int // see blockerFinder
 }
 
 type queryResult struct {
@@ -51,6 +53,7 @@ type queryResult struct {
 	activity    []row
 	types       map[int]string
 	statistics  *statistics
+	prepared    *preparedTransaction
 }
 
 func (s *session) run(ctx context.Context, request queryRequest) queryResult {
@@ -115,6 +118,12 @@ func (s *session) query(ctx context.Context, request queryRequest, result *query
 
 	if len(request.pids) > 0 {
 		result.activity, err = queryActivity(ctx, s.conn, request.pids)
+		if err != nil {
+			return err
+		}
+	}
+	if request.preparedWaiter != 0 {
+		result.prepared, err = queryPrepared(ctx, s.conn, request.preparedWaiter)
 		if err != nil {
 			return err
 		}

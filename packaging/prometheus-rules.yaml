@@ -97,13 +97,6 @@ groups:
 
   - name: pgctl-instances
     rules:
-      - alert: PgctlLongTransaction
-        expr: pgctl_instance_oldest_transaction_seconds > 3 * 3600
-        labels: {severity: warning}
-        annotations:
-          summary: "A transaction on {{ $labels.pg_instance }} has held back VACUUM for {{ $value | humanizeDuration }}"
-          description: "Run: pgctl top {{ $labels.pg_instance }}"
-          runbook: pgctl explain PgctlLongTransaction
       - alert: PgctlReplicationLag
         expr: pgctl_instance_replication_lag_bytes > 1024 ^ 3
         for: 10m

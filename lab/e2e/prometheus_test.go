@@ -103,12 +103,12 @@ func (p *prometheus) await(query string) {
 	})
 }
 
-// checkLoad checks the alert for the lock chain, and that every panel of the dashboard has data.
+// checkLoad checks the metric of the lock chain, and that every panel of the dashboard has data.
 func (p *prometheus) checkLoad(primary string) {
 	if p == nil {
 		return
 	}
-	p.await(fmt.Sprintf(`ALERTS{alertname="PgctlSessionsBlocked", pg_instance=%q}`, primary))
+	p.await(fmt.Sprintf(`pgctl_instance_blocked_sessions{pg_instance=%q} >= 2`, primary))
 	p.await(fmt.Sprintf(`count(pgctl_instance_replication_lag_bytes{pg_instance=%q, standby=~"sampled-."}) == 2`, primary))
 	p.await(`pgctl_capacity_memory_bytes{host="dev-1",state="left"} > 0`)
 	p.await(fmt.Sprintf(`rate(pgctl_instance_cpu_seconds_total{pg_instance=%q}[1m]) > 0`, primary))

@@ -1,5 +1,6 @@
 // Package headroom reports that connections, transaction IDs or memory run out, and ends the sessions that hold them.
-// The agents and poolers do the measuring; see [model.Shortages].
+// The agents and poolers do the measuring; see [model.Shortages]. It also warns of the transactions that hold
+// others up, which the sampler finds; see [model.Blockers].
 package headroom
 
 import (
@@ -22,7 +23,8 @@ import (
 // New returns the feature.
 func New(env feature.Env) feature.Feature {
 	return feature.Feature{
-		Health: []health.Rules{healthRules()},
+		Health:  []health.Rules{healthRules()},
+		Details: []feature.DetailsFunc{handlers{env}.addBlockers},
 		InstanceRoutes: []forward.Route{{
 			Method: http.MethodPost, Path: "/sessions/terminate", Role: model.Operator, Handler: handlers{env}.terminate,
 			Doc: server.Doc{
@@ -36,6 +38,12 @@ func New(env feature.Env) feature.Feature {
 }
 
 type handlers struct{ feature.Env }
+
+func (h handlers) addBlockers(i model.Instance, _ bool, details *model.InstanceDetails) {
+	if h.Sampler != nil {
+		details.Blockers = h.Sampler.Blockers(i.Name)
+	}
+}
 
 func (h handlers) terminate(w http.ResponseWriter, r *http.Request, instance model.Instance) error {
 	var filter model.SessionFilter

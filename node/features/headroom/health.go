@@ -24,6 +24,10 @@ var (
 		"Little is left of an instance's memory limit, or of its host's memory.")
 	codeMemoryExhausted = problems.Declare("memory-exhausted",
 		"The kernel has just killed a process of PostgreSQL for lack of memory.")
+	codeSessionsBlocked = problems.Declare("sessions-blocked",
+		"One transaction has kept sessions waiting for a lock for 30 seconds or more.")
+	codeTransactionLong = problems.Declare("transaction-long",
+		"The transaction of a session has been open for three hours or more.")
 )
 
 func healthRules() health.Rules {
@@ -54,6 +58,9 @@ func checkInstances(h *health.Check) {
 
 		if short.Connections.Low() && serves(&live) {
 			reportConnections(h, i, short.Connections)
+		}
+		if serves(&live) {
+			reportBlockers(h, i, live.Blockers)
 		}
 	}
 }

@@ -92,6 +92,9 @@ func (a *account) repairOf(e model.Event) string {
 // tasks returns what is left to do. The problems of the present count only for the latest incident.
 func (a *account) tasks() (all []string) {
 	for _, p := range a.status.Problems {
+		if p.Level == api.LevelWarning { // no incident has caused it
+			continue
+		}
 		remains := a.ongoing || p.Instance == a.former || p.Concern == api.ConcernRedundancy || a.isLostSlot(p)
 		if (!a.latest || !remains) && !a.holdsMissingCommits(p.Instance) {
 			continue
