@@ -34,7 +34,7 @@ linters:
       - path: ^(node/(identity|membership|backend|daemon|features/gitsync)/|node/lease\.go|monitor/(history|load)|pamoauth/)
         text: use package userfs
         linters: [forbidigo]
-      - path: ^(node/instance/(disks|volumes)|postgres/control/(durable|diskprobe)|system/process/(postgres|stall)|monitor/procfiles)\.go
+      - path: ^(node/instance/(disks|volumes)|node/features/incidents/unseen|postgres/control/(durable|diskprobe)|system/process/(postgres|stall)|monitor/procfiles)\.go
         text: use package userfs
         linters: [forbidigo]
   settings:

@@ -25,6 +25,8 @@ type Incident struct {
 
 	Wait   string `json:"wait"`             // how long clients could not commit, in words
 	WaitMs int64  `json:"waitMs,omitempty"` // absent unless it has been measured to the end
+	// Estimated is true if no server could watch the incident. It may then have begun later, and been shorter.
+	Estimated bool `json:"estimated,omitempty"`
 
 	Loss       DataLoss `json:"loss"`
 	LossReason string   `json:"lossReason"`

@@ -48,6 +48,9 @@ type EventDetails struct {
 	// Cause is the part of the message that describes the fault, without what follows from it. It is for display only.
 	// outage.began, primary.failed, primary.slow and primary.stopped have it.
 	Cause string `json:"cause,omitempty"`
+	// EstimatedFrom is set on outage.ended if no server could watch the outage. It is when the cluster was last known to
+	// accept writes, so the outage may have been shorter.
+	EstimatedFrom time.Time `json:"estimatedFrom,omitzero"`
 	// Subject is the host or other thing that problem.began and problem.ended are about, if they name no cluster.
 	Subject string `json:"subject,omitempty"`
 	// Standbys names the instances that may acknowledge commits after rule.confirmed.

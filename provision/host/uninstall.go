@@ -21,8 +21,9 @@ const uninstalledDir = "uninstalled"
 
 // stateFiles are the entries of data_dir that tie a host to its installation.
 var stateFiles = []string{
-	"adopted", "certificates", "clients", "duplicate", "generation", "heartbeat-keys.json", "keyring.json", "load",
-	"pgview", "postgres.pem", "raft", "secret.key", "servers.json", "store-evidence", "virtual-ip-connections.json",
+	"adopted", "certificates", "clients", "duplicate", "generation", "heartbeat-keys.json", "keyring.json",
+	"last-watched", "load", "pgview", "postgres.pem", "raft", "secret.key", "servers.json", "store-evidence",
+	"virtual-ip-connections.json",
 }
 
 // programFiles are what pgctl up installs outside /etc/pgctl, apart from BinaryPath, and what the daemon has in /run.

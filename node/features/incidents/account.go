@@ -76,13 +76,14 @@ func (a *account) gather(until time.Time) {
 
 func (a *account) tell() api.Incident {
 	i := api.Incident{
-		Began:   a.from.Round(time.Millisecond),
-		Ongoing: a.ongoing,
-		Cause:   a.cause(),
-		Code:    a.code(),
-		Actions: a.actions(),
-		Tasks:   a.tasks(),
-		Events:  a.related,
+		Began:     a.from.Round(time.Millisecond),
+		Ongoing:   a.ongoing,
+		Estimated: a.isEstimated(),
+		Cause:     a.cause(),
+		Code:      a.code(),
+		Actions:   a.actions(),
+		Tasks:     a.tasks(),
+		Events:    a.related,
 	}
 	i.Kind, i.Title = a.title()
 	i.Loss, i.LossReason = a.loss()
@@ -159,6 +160,9 @@ func (a *account) cause() string {
 			return fmt.Sprintf("%s (%s)", strings.TrimSuffix(kind.Meaning, "."), code)
 		}
 	}
+	if a.isEstimated() {
+		return "the primary accepted no writes while there was no Raft quorum"
+	}
 	return "unknown: the event log does not have it"
 }
 
@@ -187,6 +191,8 @@ func (a *account) wait() (time.Duration, string) {
 		return 0, "have been waiting for " + formatWait(span)
 	case a.lacksEnd():
 		return 0, "waited at least " + formatWait(span) + "; the end is not recorded"
+	case a.isEstimated():
+		return metered, "waited up to about " + formatWait(metered) + "; estimated, since no server could watch"
 	case metered > 0:
 		return metered, "waited about " + formatWait(metered)
 	case promoting > 0:
@@ -194,6 +200,8 @@ func (a *account) wait() (time.Duration, string) {
 	}
 	return 0, "wait not measured; only outages of 2s or more are timed"
 }
+
+func (a *account) isEstimated() bool { return slices.ContainsFunc(a.evidence, isEstimate) }
 
 // lacksEnd reports whether an outage was announced, and no server has recorded its end.
 func (a *account) lacksEnd() bool {

@@ -3,6 +3,7 @@ package incidents
 import (
 	"context"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/pgctl/pgctl/api"
@@ -37,6 +38,7 @@ func outageServices(env feature.Env, reporter backend.Reporter) []service.Servic
 	return []service.Service{
 		{Name: "outages", Run: w.watch},
 		{Name: "outage-events", Run: w.record},
+		{Name: "outage-mark", Run: w.mark},
 	}
 }
 
@@ -44,6 +46,7 @@ type watcher struct {
 	env      feature.Env
 	reporter backend.Reporter
 	batches  chan []notice // to record, since Raft may block while watch must not
+	sees     atomic.Bool   // the last samples were not blind
 
 	// Only watch uses the rest.
 	clusters map[model.ClusterID]*watched
@@ -51,6 +54,10 @@ type watcher struct {
 	ongoing  bool          // they have found an outage
 	calmAt   time.Duration // when samples were last unnecessary
 	due      []notice
+
+	unseen    map[model.ClusterID]*unseen
+	markedAt  time.Duration // see readMark; 0 once this daemon has seen
+	sightedAt time.Time     // when the last blindness ended
 }
 
 // watched is what a server remembers about one cluster.
@@ -61,13 +68,15 @@ type watched struct {
 }
 
 func (w *watcher) watch(ctx context.Context) error {
+	w.unseen = map[model.ClusterID]*unseen{}
+	w.markedAt = w.readMark()
 	interval := calmInterval
 	last := clock.SinceBoot()
 	for clock.Sleep(ctx, service.Aligned(interval)) == nil {
 		now := clock.SinceBoot()
 		state := w.env.Store.State()
 		if now-last > blindAfter {
-			w.clusters = nil
+			w.loseSight()
 		}
 		last = now
 
@@ -84,21 +93,76 @@ func (w *watcher) watch(ctx context.Context) error {
 	return nil
 }
 
-func (w *watcher) sampleAll(state *raftstore.State, now time.Duration) {
-	previous := w.clusters
+// loseSight stops the meters, and keeps what an estimate needs.
+func (w *watcher) loseSight() {
+	for id, cluster := range w.clusters {
+		cluster.stillServed(w.calmAt - ha.HeartbeatInterval)
+		if o := cluster.outage; o != nil && o.ended == 0 {
+			w.unseen[id] = &unseen{servedAt: o.began}
+		} else if cluster.servedAt != 0 {
+			w.unseen[id] = &unseen{servedAt: cluster.servedAt}
+		}
+	}
 	w.clusters = nil
+	w.sees.Store(false)
+}
+
+// regainSight prepares the estimates for the time before this daemon started.
+func (w *watcher) regainSight(state *raftstore.State) {
+	if w.markedAt != 0 {
+		for c := range state.Clusters() {
+			w.unseen[c.ID] = &unseen{servedAt: w.markedAt}
+		}
+	}
+	w.markedAt = 0
+	w.sightedAt = time.Now()
+	w.sees.Store(true)
+}
+
+// listen takes what the primaries that still reach a blind server report.
+func (w *watcher) listen(state *raftstore.State, hosts map[string]ha.HostStatus, now time.Duration) {
+	for c := range state.Clusters() {
+		if u := w.unseen[c.ID]; u != nil {
+			l, _ := state.Leadership(c.Name)
+			u.hear(currentReports(w.env.LiveStatus(c.Name), hosts), l.Rule.Primary, now)
+		}
+	}
+}
+
+func (w *watcher) sampleAll(state *raftstore.State, now time.Duration) {
 	hosts := w.env.HostStatus()
 	if !w.env.IsCaughtUp() || w.env.Store.Age() > blindAfter || len(backend.SilentMajority(state, hosts)) > 0 {
+		w.loseSight()
+		w.listen(state, hosts, now)
 		return
 	}
 
+	if w.clusters == nil {
+		w.regainSight(state)
+	}
+	previous := w.clusters
+	estimates := w.unseen
 	w.clusters = map[model.ClusterID]*watched{}
+	w.unseen = map[model.ClusterID]*unseen{}
 	w.index = state.Index()
 	w.ongoing = false
 	for c := range state.Clusters() {
 		l, _ := state.Leadership(c.Name)
 		if !l.Serving || l.Phase == model.Following || c.Deleted != nil || c.Spec.Instances == 0 {
 			continue
+		}
+
+		live := w.env.LiveStatus(c.Name)
+		s := sampleOf(w.reporter.ClusterStatus(state, &c), &l, live)
+		s.at = now
+		s.index = state.Index()
+		if u := estimates[c.ID]; u != nil && w.env.Store.IsLeader() {
+			if s.down || l.Phase != model.Steady || !showService(currentReports(live, hosts)) {
+				w.unseen[c.ID] = u
+				w.ongoing = true
+				continue
+			}
+			w.estimate(u, state, c.Name, now)
 		}
 
 		cluster := previous[c.ID]
@@ -108,10 +172,6 @@ func (w *watcher) sampleAll(state *raftstore.State, now time.Duration) {
 		w.clusters[c.ID] = cluster
 		cluster.stillServed(w.calmAt - ha.HeartbeatInterval)
 
-		live := w.env.LiveStatus(c.Name)
-		s := sampleOf(w.reporter.ClusterStatus(state, &c), &l, live)
-		s.at = now
-		s.index = state.Index()
 		s.doubt = cluster.doubt(live, l.Rule.Primary, hosts, now)
 		due := cluster.add(s)
 		if due != nil {
@@ -119,6 +179,16 @@ func (w *watcher) sampleAll(state *raftstore.State, now time.Duration) {
 			w.due = append(w.due, *due)
 		}
 		w.ongoing = w.ongoing || cluster.outage != nil
+	}
+}
+
+// estimate makes the event due for an outage that began while this server was blind, if there was one.
+func (w *watcher) estimate(u *unseen, state *raftstore.State, cluster string, now time.Duration) {
+	wall := time.Now()
+	events := log(state.Events(raftstore.EventFilter{Cluster: cluster}))
+	if e, ok := u.conclude(events.between(w.sightedAt.Add(-sightDelay), wall), now, wall); ok {
+		e.Cluster = cluster
+		w.due = append(w.due, notice{event: e, index: state.Index(), at: now})
 	}
 }
 

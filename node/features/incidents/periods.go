@@ -159,6 +159,9 @@ func (f *facts) faults() (all []period) {
 		switch {
 		case e.Kind == model.EventOutageBegan && e.Host == "": // an agent cannot omit its host
 			p.from = e.At.Add(-announceAfter)
+		case isEstimate(e):
+			p.from = e.Details.EstimatedFrom
+			p.to = p.from.Add(time.Duration(e.OutageMs) * time.Millisecond)
 		case e.Kind == model.EventOutageEnded && e.Host == "":
 			p.to = e.At.Add(-reportDelay)
 			p.from = p.to.Add(-time.Duration(e.OutageMs) * time.Millisecond)
