@@ -30,6 +30,9 @@ func NetworkTool(name string) (string, error) {
 // returns exec.ErrNotFound if it is in neither.
 func Prometheus() (string, error) { return unpacked("prometheus", "prometheus") }
 
+// Promtool is like Prometheus for promtool, and fails in the same way.
+func Promtool() (string, error) { return unpacked("prometheus", "promtool") }
+
 // Alertmanager is like Prometheus for prometheus-alertmanager, and fails in the same way.
 func Alertmanager() (string, error) { return unpacked("alertmanager", "prometheus-alertmanager") }
 
