@@ -139,7 +139,8 @@ func (p *prometheus) checkAfterFailover(cluster string) {
 		p.t.Errorf("some rules fail: %s", rules)
 	}
 	for _, name := range regexp.MustCompile(`pgctl_[a-z_]+`).FindAllString(rules, -1) {
-		if !slices.Contains(backupMetrics, name) {
+		// The metric of the installation exists only while that has a problem.
+		if !slices.Contains(backupMetrics, name) && name != "pgctl_installation_problems" {
 			p.await("last_over_time(" + name + "[10m])")
 		}
 	}
