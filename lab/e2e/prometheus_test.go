@@ -103,12 +103,12 @@ func (p *prometheus) await(query string) {
 	})
 }
 
-// checkLoad checks the alert for the lock chain, and that every panel of the dashboard has data.
+// checkLoad checks the metric of the lock chain, and that every panel of the dashboard has data.
 func (p *prometheus) checkLoad(primary string) {
 	if p == nil {
 		return
 	}
-	p.await(fmt.Sprintf(`ALERTS{alertname="PgctlSessionsBlocked", pg_instance=%q}`, primary))
+	p.await(fmt.Sprintf(`pgctl_instance_blocked_sessions{pg_instance=%q} >= 2`, primary))
 	p.await(fmt.Sprintf(`count(pgctl_instance_replication_lag_bytes{pg_instance=%q, standby=~"sampled-."}) == 2`, primary))
 	p.await(`pgctl_capacity_memory_bytes{host="dev-1",state="left"} > 0`)
 	p.await(fmt.Sprintf(`rate(pgctl_instance_cpu_seconds_total{pg_instance=%q}[1m]) > 0`, primary))
@@ -139,7 +139,8 @@ func (p *prometheus) checkAfterFailover(cluster string) {
 		p.t.Errorf("some rules fail: %s", rules)
 	}
 	for _, name := range regexp.MustCompile(`pgctl_[a-z_]+`).FindAllString(rules, -1) {
-		if !slices.Contains(backupMetrics, name) {
+		// The metric of the installation exists only while that has a problem.
+		if !slices.Contains(backupMetrics, name) && name != "pgctl_installation_problems" {
 			p.await("last_over_time(" + name + "[10m])")
 		}
 	}
