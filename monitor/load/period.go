@@ -95,7 +95,7 @@ func (p *Period) Table(d pgview.Dimension) Table {
 
 // The summary of a record. Its detail has a section for each dimension: a length in bytes, then for each entry the
 // length of the name, the name and the fields of Usage. All numbers are signed varints. A record repeats its names,
-// which the compression of the segment undoes. A last section, which older records lack, has the Waits of each query.
+// which the compression of the segment undoes. A last section has the Waits of each query.
 const (
 	sumStart = iota
 	sumPrimary
