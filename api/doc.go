@@ -18,6 +18,9 @@ const (
 // value is a sentence for people.
 const HeaderNoQuorum = "Pgctl-No-Quorum"
 
+// HeaderTokenExpiry is in the responses to a token that will soon expire. Its value is a sentence for people.
+const HeaderTokenExpiry = "Pgctl-Token-Expiry"
+
 // Meta identifies the state that a response was built from. Response bodies embed it.
 type Meta struct {
 	Index uint64 `json:"index"` // pass as ?index= to wait for a newer state

@@ -40,6 +40,14 @@ type Token struct {
 	Creator string `json:"creator,omitempty"` // name of the caller
 }
 
+// Expiration returns the end of the token, or the zero Expiration if it has a BriefLifetime.
+func (t *Token) Expiration() Expiration {
+	if t.Expires.Sub(t.Created) <= BriefLifetime {
+		return Expiration{}
+	}
+	return NewExpiration(t.Created, t.Expires)
+}
+
 // AuditEntry records one REST API request and its outcome. It never contains secrets.
 type AuditEntry struct {
 	Index   uint64    `json:"index"` // store index of the write; unique together with Seq

@@ -42,6 +42,8 @@ type InstanceDetails struct {
 	VacuumBlocker string `json:"vacuumBlocker,omitempty"`
 	// Shortages is what the instance is running out of, other than disk space.
 	Shortages Shortages `json:"shortages,omitzero"`
+	// Expiring has those certificates and revocation lists of the instance that will soon expire, or have expired.
+	Expiring TLSExpiries `json:"expiring,omitzero"`
 	// PoolerConnections is the limit that the pooler on the instance's host has nearly or fully reached.
 	PoolerConnections ConnectionUse `json:"poolerConnections,omitzero"`
 	// ReplicaPoolerConnections is the same for the replica pooler.
@@ -100,6 +102,7 @@ func (d *InstanceDetails) SameState(o *InstanceDetails) bool {
 		d.DiskShortage == o.DiskShortage &&
 		d.VacuumBlocker == o.VacuumBlocker &&
 		d.Shortages == o.Shortages &&
+		d.Expiring == o.Expiring &&
 		d.PoolerConnections == o.PoolerConnections &&
 		d.ReplicaPoolerConnections == o.ReplicaPoolerConnections &&
 		d.FormerLSN == o.FormerLSN &&

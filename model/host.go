@@ -33,6 +33,9 @@ type Host struct {
 	HeartbeatKey []byte `json:"heartbeatKey,omitempty"` // public X25519 key
 	Issuer       string `json:"issuer,omitempty"`       // identifies the CA that has signed its certificate
 
+	// CertificateExpiry is the end of the certificate that its daemon presents.
+	CertificateExpiry Expiration `json:"certificateExpiry,omitzero"`
+
 	// Boot is the kernel's boot ID. Rebooting is set for a planned reboot, and ends when Boot changes.
 	Boot      string `json:"boot,omitempty"`
 	Rebooting bool   `json:"rebooting,omitempty"`

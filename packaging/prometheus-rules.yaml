@@ -164,14 +164,6 @@ groups:
           summary: "Base backups or rewinds have been queued on {{ $labels.instance }} for two hours"
           description: "Run: pgctl status"
           runbook: pgctl explain PgctlJobsQueued
-      - alert: PgctlCertificateExpiring
-        expr: pgctl_certificate_expiry_timestamp_seconds - time() < 14 * 86400
-        for: 1h
-        labels: {severity: warning}
-        annotations:
-          summary: "The {{ $labels.certificate }} certificate of {{ $labels.instance }} expires within two weeks"
-          description: "Run: pgctl events"
-          runbook: pgctl explain PgctlCertificateExpiring
       - alert: PgctlHistoryNotSaved
         expr: pgctl_history_saving == 0
         for: 15m

@@ -35,6 +35,7 @@ type Config struct {
 	Key       string   // path of its private key
 	Token     string   // path of a token file; takes precedence over Cert
 	UserAgent string
+	Context   string // name of the context that the user has asked for, if any; only for hints
 	// TokenSource, if set, supplies the token of each request in place of Token.
 	TokenSource func(context.Context) (string, error)
 	// Dial opens connections. If nil, a net.Dialer with a two-second timeout is used.
@@ -58,6 +59,8 @@ type Client struct {
 	token     string
 	source    func(context.Context) (string, error)
 	preferred atomic.Int32 // index of the base URL that responded last
+
+	certificate ownCertificate
 }
 
 // ReadOptions controls the freshness of a read. The zero value returns the daemon's local state immediately.
@@ -103,6 +106,9 @@ func New(config Config) (*Client, error) {
 	tlsConfig, err := config.tlsConfig()
 	if err != nil {
 		return nil, err
+	}
+	if pairs := tlsConfig.Certificates; len(pairs) > 0 {
+		c.certificate = newOwnCertificate(pairs[0].Leaf, config)
 	}
 	c.token, err = config.readToken()
 	if err != nil {
@@ -161,13 +167,17 @@ func (c Config) tlsConfig() (*tls.Config, error) {
 // rejectPostgres keeps a database superuser, who can read PostgreSQL's key, from posing as a daemon to collect tokens.
 func rejectPostgres(state tls.ConnectionState) error {
 	c := state.PeerCertificates[0]
-	ofHost := func(u *url.URL) bool { return u.Scheme == "pgctl" && (u.Host == "server" || u.Host == "agent") }
-	if slices.Contains(c.Subject.Organization, "pgctl") && !slices.ContainsFunc(c.URIs, ofHost) {
+	if slices.Contains(c.Subject.Organization, "pgctl") && !slices.ContainsFunc(c.URIs, isOfHost) {
 		return &tls.CertificateVerificationError{
 			UnverifiedCertificates: state.PeerCertificates, Err: errors.New("it is not a host certificate"),
 		}
 	}
 	return nil
+}
+
+// isOfHost reports whether the URI in a certificate names a host.
+func isOfHost(u *url.URL) bool {
+	return u.Scheme == "pgctl" && (u.Host == "server" || u.Host == "agent")
 }
 
 // tokenPattern matches the text of an API token.
@@ -277,7 +287,7 @@ func (c *Client) do(ctx context.Context, r request) (*http.Response, error) {
 			break
 		}
 	}
-	return nil, summarizeFailures(c.baseURLs, failures)
+	return nil, c.summarizeFailures(failures)
 }
 
 // send makes one attempt at one address.
@@ -315,6 +325,7 @@ func (c *Client) send(ctx context.Context, base string, r request) (*http.Respon
 	}
 
 	reportNoQuorum(ctx, response)
+	c.reportExpiry(ctx, response)
 	if response.StatusCode < 300 {
 		if redirected := response.Request.Response != nil; redirected && r.method != http.MethodGet {
 			c.catchUp(ctx, base, r.token)
@@ -362,11 +373,14 @@ func neverSent(err error) bool {
 }
 
 // summarizeFailures combines the errors of all attempts into one, with a hint.
-func summarizeFailures(bases []string, failures []error) error {
+func (c *Client) summarizeFailures(failures []error) error {
 	for _, err := range slices.Backward(failures) { // a daemon's answer says more than another's silence
 		if e, ok := errors.AsType[*model.Error](err); ok {
 			return e
 		}
+	}
+	if err := c.certificate.check(time.Now()); err != nil { // even if some hosts are down, the others refuse it
+		return err
 	}
 
 	for _, err := range failures {
@@ -398,5 +412,5 @@ func summarizeFailures(bases []string, failures []error) error {
 	}
 	return model.Errorf(model.CodeUnavailable, "cannot reach any daemon: %s", strings.Join(lines, "; ")).
 		WithHint("tried %s; check the address and that pgctl is running there (pgctl explain a-host-is-down); "+
-			"if the hosts have new addresses, change them in hosts.yaml and run pgctl up", strings.Join(bases, ", "))
+			"if the hosts have new addresses, change them in hosts.yaml and run pgctl up", strings.Join(c.baseURLs, ", "))
 }

@@ -201,7 +201,7 @@ func TestFollow(t *testing.T) {
 	w := apitest.New(t)
 	dir := t.TempDir()
 	authority := apitest.NewCA(t, dir)
-	authority.Issue(t, "me")
+	authority.IssueAdmin(t)
 	whole := server.New(w.Options())
 	var streams atomic.Int32
 	address := authority.Serve(t, http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {

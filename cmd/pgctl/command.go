@@ -153,5 +153,6 @@ func (c *command) execute(invocation *cli.Context) error {
 	}
 
 	ctx := client.OnNoQuorum(invocation.Context, s.warnOfNoQuorum)
+	ctx = client.OnExpiry(ctx, s.warnOfExpiry)
 	return s.conclude(c.Run(ctx, s, invocation.Args().Slice()))
 }

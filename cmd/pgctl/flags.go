@@ -10,6 +10,7 @@ import (
 
 	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/provision/config"
 	"github.com/pgctl/pgctl/provision/contexts"
 )
 
@@ -69,7 +70,7 @@ func configPath(c *cli.Context) (string, error) {
 func userAgent() string { return "pgctl/" + version() }
 
 // clientConfig returns the API client's configuration. Flags override environment variables, which override
-// the selected context.
+// the selected context. On a host, a user without any context gets that of the daemon.
 func clientConfig(c *cli.Context) (client.Config, error) {
 	path, err := configPath(c)
 	if err != nil {
@@ -78,6 +79,12 @@ func clientConfig(c *cli.Context) (client.Config, error) {
 	chosen, err := contexts.Load(path, c.String("context"), c.IsSet("config"))
 	if err != nil {
 		return client.Config{}, err
+	}
+	if len(chosen.Addresses) == 0 && c.String("address") == "" {
+		chosen, err = contextOfHost(path)
+		if err != nil {
+			return client.Config{}, err
+		}
 	}
 	if c.String("token-file") != "" { // the certificate may have more rights than the user means to use
 		chosen.Cert = ""
@@ -88,6 +95,7 @@ func clientConfig(c *cli.Context) (client.Config, error) {
 		Addresses: chosen.Addresses,
 		CA:        cmp.Or(c.String("ca"), chosen.CA),
 		UserAgent: userAgent(),
+		Context:   c.String("context"),
 		Cert:      cmp.Or(c.String("cert"), chosen.Cert),
 		Key:       cmp.Or(c.String("key-file"), chosen.Key),
 		Token:     cmp.Or(c.String("token-file"), chosen.Token),
@@ -95,21 +103,31 @@ func clientConfig(c *cli.Context) (client.Config, error) {
 	if list := c.String("address"); list != "" {
 		out.Addresses = strings.Split(list, ",")
 	}
-	if len(out.Addresses) == 0 {
-		if cfg, _ := contexts.Read(path); cfg.Current == "" && len(cfg.Contexts) > 0 { // Load has just read the file
-			return out, usageError("no context is current").
-				WithHint("choose one of %s with pgctl context use CONTEXT", strings.Join(cfg.Names(), ", "))
-		}
-		return out, usageError("no daemon address is configured").WithHint("either write %s:\n"+
-			"    current = \"prod\"\n    [contexts.prod]\n    addresses = [\"10.0.0.11:7432\"]\n"+
-			"    ca = \"ca.pem\"\n    cert = \"me.pem\"\n    key = \"me-key.pem\"\n"+
-			"  or log in with a token: pgctl context login HOST:7432\n"+
-			"  or use --address HOST:7432 --ca ca.pem --cert me.pem --key-file me-key.pem\n"+
-			"  or start a playground on this machine: pgctl dev up", path)
-	}
 
 	out.TokenSource = contexts.PersonalToken(out)
 	return out, nil
+}
+
+// contextOfHost returns the context of the local daemon. It fails if there is none, or if the user has contexts in the
+// file at path, and so may mean another installation.
+func contextOfHost(path string) (contexts.Context, error) {
+	cfg, _ := contexts.Read(path) // Load has just read the file
+	if cfg.Current == "" && len(cfg.Contexts) > 0 {
+		return contexts.Context{}, usageError("no context is current").
+			WithHint("choose one of %s with pgctl context use CONTEXT", strings.Join(cfg.Names(), ", "))
+	}
+
+	if len(cfg.Contexts) == 0 {
+		if host, err := contexts.OfHost(config.DefaultPath); err != nil || len(host.Addresses) > 0 {
+			return host, err
+		}
+	}
+	return contexts.Context{}, usageError("no daemon address is configured").WithHint("either write %s:\n"+
+		"    current = \"prod\"\n    [contexts.prod]\n    addresses = [\"10.0.0.11:7432\"]\n"+
+		"    ca = \"ca.pem\"\n    cert = \"me.pem\"\n    key = \"me-key.pem\"\n"+
+		"  or log in with a token: pgctl context login HOST:7432\n"+
+		"  or use --address HOST:7432 --ca ca.pem --cert me.pem --key-file me-key.pem\n"+
+		"  or start a playground on this machine: pgctl dev up", path)
 }
 
 // describeInstallation returns the name of the context that cfg comes from, or else its addresses.

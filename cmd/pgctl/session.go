@@ -34,6 +34,7 @@ type session struct {
 	format     string         // "table", "json" or "yaml"
 	slowNotice notice         // stopped by any other output
 	noQuorum   atomic.Bool    // a daemon has said so
+	expiring   atomic.Bool    // the user has been told that the certificate or token will soon expire
 
 	// installation is what a confirmation calls the installation. A command that finds it by other means than a context
 	// sets it.
@@ -73,6 +74,13 @@ func (s *session) warnOfNoQuorum(message string) {
 	if !s.noQuorum.Swap(true) {
 		fmt.Fprintf(s.App.ErrWriter, "warning: %s\n  its answers may be out of date, and failovers and changes need a "+
 			"quorum; see %s\n", message, api.RunbookQuorum)
+	}
+}
+
+// warnOfExpiry prints that the user's certificate or token will soon expire, once per command.
+func (s *session) warnOfExpiry(message string) {
+	if !s.expiring.Swap(true) {
+		fmt.Fprintf(s.App.ErrWriter, "warning: %s\n", message)
 	}
 }
 

@@ -58,7 +58,7 @@ func TestChangesThroughAgent(t *testing.T) {
 	cert := filepath.Join(testbed.dir, agent.Name, "host.pem")
 	key := filepath.Join(testbed.dir, agent.Name, "host-key.pem")
 	out = mustFail(t, "", "cluster", "reload", "any", "--cert", cert, "--key-file", key, "--address", server.API)
-	if !strings.Contains(out, "has role viewer") {
+	if !strings.Contains(out, "can only show the status") {
 		t.Errorf("an agent's certificate reloads a cluster: %s", out)
 	}
 	id, err := pki.Load(filepath.Join(testbed.dir, "ca.pem"), cert, key, time.Now())

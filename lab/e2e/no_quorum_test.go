@@ -21,6 +21,7 @@ var notAskedWithoutQuorum = []string{
 	// These call no daemon.
 	"manifest validate", "manifest schema", "explain", "version", "completion", "help", "dev", "host init",
 	"system kube manifests", "backup extract", "system debug replay", "access certificate ca",
+	"access certificate renew",
 	"context list", "context use", "context delete",
 	// These need SSH, Kubernetes, a terminal or a lost installation before they call one.
 	"up", "host join", "host add", "host replace", "host reboot", "host uninstall", "upgrade minor", "system upgrade",

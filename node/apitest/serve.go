@@ -43,7 +43,18 @@ func NewCA(tb testing.TB, dir string) *CA {
 // presents them and trusts the CA.
 func (a *CA) Issue(tb testing.TB, name string) *tls.Config {
 	tb.Helper()
-	request := pki.Request{Name: name, Role: pki.Server, Addresses: []string{"127.0.0.1"}, Validity: time.Hour}
+	return a.issue(tb, name, pki.Server)
+}
+
+// IssueAdmin is like Issue, but for the user "me". The certificate of a host can only show the status.
+func (a *CA) IssueAdmin(tb testing.TB) *tls.Config {
+	tb.Helper()
+	return a.issue(tb, "me", pki.Operator)
+}
+
+func (a *CA) issue(tb testing.TB, name string, role pki.Role) *tls.Config {
+	tb.Helper()
+	request := pki.Request{Name: name, Role: role, Addresses: []string{"127.0.0.1"}, Validity: time.Hour}
 	issued, err := a.root.Issue(request, time.Now())
 	check(tb, err)
 
@@ -80,7 +91,7 @@ func Start(tb testing.TB, options server.Options) client.Config {
 	tb.Helper()
 	dir := tb.TempDir()
 	a := NewCA(tb, dir)
-	a.Issue(tb, "me")
+	a.IssueAdmin(tb)
 	return client.Config{
 		Addresses: []string{a.Serve(tb, server.New(options))}, CA: filepath.Join(dir, "ca.pem"),
 		Cert: filepath.Join(dir, "me.pem"), Key: filepath.Join(dir, "me-key.pem"),

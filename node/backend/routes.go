@@ -31,7 +31,7 @@ type handlers struct {
 
 func (h *handlers) clusterRoutes() []server.Route {
 	routes := []server.Route{
-		{Method: "GET", Path: "", Role: model.Viewer, Handler: h.getCluster, Doc: server.Doc{
+		{Method: "GET", Path: "", Role: model.Viewer, ForHosts: true, Handler: h.getCluster, Doc: server.Doc{
 			ID: "getCluster", Summary: "Get a cluster's spec, leadership and instances", Blocking: true,
 			Response: api.ClusterDetail{},
 		}},
@@ -66,7 +66,7 @@ func (h *handlers) clusterRoutes() []server.Route {
 				"pooler=true: connect to the connection pooler", "bulk=true: long TCP timeouts for COPY and restores",
 			},
 		}},
-		{Method: "GET", Path: "/status", Role: model.Viewer, Handler: h.getStatus, Doc: server.Doc{
+		{Method: "GET", Path: "/status", Role: model.Viewer, ForHosts: true, Handler: h.getStatus, Doc: server.Doc{
 			ID: "getClusterStatus", Summary: "Get a cluster's health, problems and fixes", Blocking: true,
 			Response: api.StatusResponse{},
 		}},
@@ -113,13 +113,20 @@ func (h *handlers) clusterRoutes() []server.Route {
 // crossClusterRoutes act on many clusters, or on one that need not exist yet.
 func (h *handlers) crossClusterRoutes() []server.Route {
 	return []server.Route{
-		{Method: "GET", Path: "/clusters", Role: model.Viewer, Handler: server.WithView(h.listClusters), Doc: server.Doc{
-			ID: "listClusters", Summary: "List clusters with their health", Blocking: true, Response: api.Clusters{},
-		}},
-		{Method: "GET", Path: "/status", Role: model.Viewer, Handler: server.WithView(h.listStatuses), Doc: server.Doc{
-			ID: "getStatus", Summary: "List the health of all clusters, worst first", Blocking: true, Response: api.Statuses{},
-			Params: []string{"clusters=true: false leaves only the health of the installation"},
-		}},
+		{
+			Method: "GET", Path: "/clusters", Role: model.Viewer, ForHosts: true, Handler: server.WithView(h.listClusters),
+			Doc: server.Doc{
+				ID: "listClusters", Summary: "List clusters with their health", Blocking: true, Response: api.Clusters{},
+			},
+		},
+		{
+			Method: "GET", Path: "/status", Role: model.Viewer, ForHosts: true, Handler: server.WithView(h.listStatuses),
+			Doc: server.Doc{
+				ID: "getStatus", Summary: "List the health of all clusters, worst first", Blocking: true,
+				Response: api.Statuses{},
+				Params:   []string{"clusters=true: false leaves only the health of the installation"},
+			},
+		},
 		{Method: "GET", Path: "/rebalance", Role: model.Viewer, Handler: h.planRebalance, Doc: server.Doc{
 			ID: "planRebalance", Summary: "Plan the switchovers that spread primaries evenly over the hosts", Blocking: true,
 			Response: rebalance.Plan{}, Params: []string{
@@ -167,9 +174,12 @@ func (h *handlers) crossClusterRoutes() []server.Route {
 
 func (h *handlers) hostRoutes() []server.Route {
 	return []server.Route{
-		{Method: "GET", Path: "/hosts", Role: model.Viewer, Handler: server.WithView(h.listHosts), Doc: server.Doc{
-			ID: "listHosts", Summary: "List hosts", Blocking: true, Response: api.Hosts{},
-		}},
+		{
+			Method: "GET", Path: "/hosts", Role: model.Viewer, ForHosts: true, Handler: server.WithView(h.listHosts),
+			Doc: server.Doc{
+				ID: "listHosts", Summary: "List hosts", Blocking: true, Response: api.Hosts{},
+			},
+		},
 		{Method: "POST", Path: "/hosts", Role: model.Admin, Handler: server.WithBody(h.admitHost), Doc: server.Doc{
 			ID: "admitHost", Summary: "Issue the certificate and gossip configuration for a new host",
 			Request: api.JoinRequest{}, Response: api.JoinResponse{},
@@ -199,7 +209,7 @@ func (h *handlers) hostRoutes() []server.Route {
 				Request: api.ReplaceHostRequest{}, Response: api.ChangeResult{},
 			},
 		},
-		{Method: "GET", Path: "/servers", Role: model.Viewer, Handler: h.listServers, Doc: server.Doc{
+		{Method: "GET", Path: "/servers", Role: model.Viewer, ForHosts: true, Handler: h.listServers, Doc: server.Doc{
 			ID: "listServers", Summary: "List the members of the Raft group", Response: api.Servers{},
 		}},
 		{

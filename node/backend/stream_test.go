@@ -21,7 +21,7 @@ func start(t *testing.T, w *apitest.Backend) func(ctx context.Context, path, acc
 	t.Helper()
 	ca := apitest.NewCA(t, t.TempDir())
 	address := ca.Serve(t, server.New(w.Options()))
-	transport := &http.Transport{TLSClientConfig: ca.Issue(t, "me")}
+	transport := &http.Transport{TLSClientConfig: ca.IssueAdmin(t)}
 	t.Cleanup(transport.CloseIdleConnections)
 	return func(ctx context.Context, path, accept string) *http.Response {
 		r, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+address+path, nil)

@@ -49,6 +49,7 @@ func (d *daemon) newFeatures(instances instance.Deps) feature.Feature {
 		Controllers:      d.controllers,
 		Parameters:       d.parameters,
 		Janitor:          d.janitor,
+		InstanceExpiries: d.instanceTLS.Expiries,
 		FailoverView:     d.node.CurrentView,
 		PgBouncerVersion: d.versions.pgBouncerVersion,
 	})

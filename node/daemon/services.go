@@ -124,6 +124,7 @@ func (d *daemon) registrar() *membership.Registrar {
 		Credentials: func(h *model.Host) {
 			h.HeartbeatKey = d.hostKeys.Own.PublicKey().Bytes()
 			h.Issuer = pki.IssuerID(d.identity.Leaf())
+			h.CertificateExpiry = pki.ExpiryOf(d.identity.Leaf())
 		},
 		Certificate: func() string { return pki.Fingerprints(d.identity.Leaf())[0] },
 		Capacity:    d.features.Hooks.Capacity,

@@ -5,6 +5,7 @@ package features
 import (
 	"net/http"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/backend"
 	"github.com/pgctl/pgctl/node/discovery/dns"
 	"github.com/pgctl/pgctl/node/discovery/patroni"
@@ -23,6 +24,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/disks"
 	"github.com/pgctl/pgctl/node/features/doctor"
 	"github.com/pgctl/pgctl/node/features/drop"
+	"github.com/pgctl/pgctl/node/features/expiry"
 	"github.com/pgctl/pgctl/node/features/gitsync"
 	"github.com/pgctl/pgctl/node/features/headroom"
 	"github.com/pgctl/pgctl/node/features/healing"
@@ -79,6 +81,7 @@ type Daemon struct {
 
 	FailoverView     func(cluster string) (ha.View, bool) // see node.Node.CurrentView
 	PgBouncerVersion func() string
+	InstanceExpiries func(model.Incarnation) model.TLSExpiries // see identity.InstanceTLS.Expiries
 }
 
 // All returns all features, joined.
@@ -137,6 +140,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 		dns.New(env),
 		doctor.New(env, reporter.ReportOn, measured.Scrapes.Recent),
 		drop.New(env),
+		expiry.New(env, d.Identity, d.InstanceExpiries),
 		gitsync.New(env, d.API, d.Parameters.Prepare),
 		headroom.New(env),
 		healing.New(env, reporter.RebalanceInput),

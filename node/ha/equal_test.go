@@ -60,6 +60,11 @@ func TestDetailsAreCompared(t *testing.T) {
 
 func setNonZero(t *testing.T, f reflect.Value) {
 	t.Helper()
+	if f.Type() == reflect.TypeFor[time.Time]() {
+		f.Set(reflect.ValueOf(time.Unix(1, 0)))
+		return
+	}
+
 	switch f.Kind() {
 	case reflect.String:
 		f.SetString("x")

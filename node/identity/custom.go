@@ -17,6 +17,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/service"
+	"github.com/pgctl/pgctl/provision/pki"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -24,8 +25,6 @@ const (
 	// customCertMargin is how long before its expiry a cluster's own certificate is replaced by pgctl's. Members verify
 	// each other, so an expired one would prevent replication and failover. The margin allows for clock skew.
 	customCertMargin   = 5 * time.Minute
-	customCertNotice   = 14 * 24 * time.Hour
-	crlNotice          = 24 * time.Hour
 	customCertRecheck  = 10 * time.Minute // for certificates that become valid or approach their expiry
 	customCertMaxRetry = 5 * time.Second
 	// rolloverDelay is the time between the steps of a change of CA. Instances and poolers reload within two seconds.
@@ -73,14 +72,21 @@ func (t *InstanceTLS) custom(i model.Incarnation) (c customState, ok bool) {
 // pgctl's CA.
 func (t *InstanceTLS) Credentials(i model.Incarnation) (cert, key, ca []byte, err error) {
 	cert, key, ca, err = t.issued(i)
-	custom, ok := t.custom(i)
-	if err != nil || !ok {
+	if err != nil {
 		return cert, key, ca, err
 	}
 
+	custom, ok := t.custom(i)
+	expiries := custom.Expiries
 	if time.Until(custom.NotAfter) > customCertMargin {
 		cert = custom.Chain
 		key = custom.Key
+	} else if leaf := t.Host.leafOf(cert); leaf != nil {
+		expiries.Issued = pki.ServingExpiryOf(leaf)
+	}
+	t.expiries.Store(i, expiries)
+	if !ok {
+		return cert, key, ca, nil
 	}
 
 	roots := [][]byte{ca, custom.Root, custom.AlsoTrusted}
@@ -88,6 +94,13 @@ func (t *InstanceTLS) Credentials(i model.Incarnation) (cert, key, ca []byte, er
 		roots = append(roots, custom.MemberRoots[host])
 	}
 	return cert, key, bytes.Join(roots, []byte("\n")), nil
+}
+
+// Expiries returns the ends of what Credentials has last returned for an incarnation. It does not block.
+func (t *InstanceTLS) Expiries(i model.Incarnation) model.TLSExpiries {
+	stored, _ := t.expiries.Load(i)
+	expiries, _ := stored.(model.TLSExpiries)
+	return expiries
 }
 
 // ClientCA returns the PEM-encoded CAs by which an instance verifies the certificates of clients, and their CRLs.
@@ -234,12 +247,6 @@ func (t *customCert) update(ctx context.Context, i model.Instance, cluster *mode
 			"and otherwise one from pgctl's CA", source, err, i.Name))
 		t.stepAt = 0
 		return nil
-	case !next.NextCRL.IsZero() && time.Until(next.NextCRL) < crlNotice:
-		t.warnOnce(i, fmt.Sprintf("a revocation list expires on %s; %s will then refuse all client certificates of its CA",
-			next.NextCRL.UTC().Format(time.RFC3339), i.Name))
-	case time.Until(next.NotAfter) < customCertNotice:
-		t.warnOnce(i, fmt.Sprintf("the certificate in %s expires on %s; %s will then serve one from pgctl's CA",
-			source, next.NotAfter.UTC().Format(time.RFC3339), i.Name))
 	case next.Root == nil && verifiesMembers(cluster):
 		t.warnOnce(i, fmt.Sprintf("poolers and the members of a standby cluster cannot verify %s; append the root to %s",
 			i.Name, cluster.Spec.HostTLS.Cert))

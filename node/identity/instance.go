@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/pgctl/pgctl/internal/durable"
@@ -89,6 +90,8 @@ type InstanceTLS struct {
 	Secrets     *secrets.Reader
 	Peers       *peer.Client
 	RecordEvent func(model.Event)
+
+	expiries sync.Map // model.TLSExpiries by model.Incarnation
 }
 
 func (t *InstanceTLS) dir() string { return filepath.Join(t.Host.Config.DataDir, "certificates") }
@@ -153,6 +156,11 @@ func (t *InstanceTLS) removeUnused() error {
 		used[t.customPath(i.Incarnation)] = true
 	}
 
+	for key := range t.expiries.Range {
+		if i, _ := key.(model.Incarnation); !used[t.path(i)] {
+			t.expiries.Delete(i)
+		}
+	}
 	for _, path := range slices.Concat(issued, custom) {
 		if !used[path] {
 			err = errors.Join(err, os.RemoveAll(path))

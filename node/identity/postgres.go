@@ -158,6 +158,20 @@ func (p *PostgresTLS) validLeaf(chain []byte) *x509.Certificate {
 	return leaf
 }
 
+// leafOf returns the first certificate of a PEM chain, valid or not, or nil if there is none.
+func (p *PostgresTLS) leafOf(chain []byte) *x509.Certificate {
+	if leaf := p.verified.leafOf(chain, time.Now()); leaf != nil {
+		return leaf
+	}
+
+	block, _ := pem.Decode(chain)
+	if block == nil {
+		return nil
+	}
+	leaf, _ := x509.ParseCertificate(block.Bytes) // nil if it is malformed
+	return leaf
+}
+
 // readBundle reads a PEM file that holds a key followed by its chain. Both are nil if it is missing or malformed.
 func readBundle(path string) (chain, key []byte) {
 	data, err := os.ReadFile(path)

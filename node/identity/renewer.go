@@ -18,7 +18,6 @@ import (
 
 const (
 	renewTimeout          = 30 * time.Second
-	expiryWarningPeriod   = 30 * 24 * time.Hour // failed renewals are reported from this long before expiry
 	expiryWarningInterval = 24 * time.Hour
 )
 
@@ -61,7 +60,7 @@ func (r *Renewer) check(ctx context.Context, _ service.Key) (time.Duration, erro
 
 		remaining := leaf.NotAfter.Sub(now)
 		warningDue := r.lastWarning == 0 || clock.SinceBoot()-r.lastWarning > expiryWarningInterval
-		if err != nil && remaining < expiryWarningPeriod && warningDue {
+		if err != nil && remaining < model.ExpiryNotice && warningDue {
 			r.lastWarning = clock.SinceBoot()
 			r.warnExpiry(leaf, remaining, err)
 		}

@@ -138,9 +138,8 @@ func (v *Verifier) HostOf(c *x509.Certificate) string {
 	return pki.HostOf(c)
 }
 
-// Caller maps a verified certificate to an API caller: operator certificates get the admin role, those of current
-// Raft servers the operator role, and those of other hosts and of clients the viewer role. It returns false if c has
-// no role or has been revoked since the handshake.
+// Caller maps a verified certificate to an API caller: operator certificates get the admin role, and those of hosts and
+// clients the viewer role. It returns false if c has no role or has been revoked since the handshake.
 func (v *Verifier) Caller(c *x509.Certificate) (model.Caller, bool) {
 	if v.revoked(c) {
 		return model.Caller{}, false
@@ -154,8 +153,6 @@ func (v *Verifier) Caller(c *x509.Certificate) (model.Caller, bool) {
 	switch {
 	case role == pki.Operator:
 		caller.Role = model.Admin
-	case role.IsHost() && v.store.Load().IsServer(name):
-		caller.Role = model.Operator
 	case role.IsHost() || role == pki.Client:
 		caller.Role = model.Viewer
 	}

@@ -12,14 +12,14 @@ import (
 	"github.com/pgctl/pgctl/provision/pki"
 )
 
-// The role in a host certificate only records how the host was set up. The store's only server is db1.
+// A Raft server gets no more than any other host. The store's only server is db1.
 func TestCallerRoles(t *testing.T) {
 	var v Verifier
 	v.SetStore(NewStore(t))
 	for subject, want := range map[string]model.Role{
 		"operator/x": model.Admin,
-		"server/db1": model.Operator,
-		"agent/db1":  model.Operator,
+		"server/db1": model.Viewer,
+		"agent/db1":  model.Viewer,
 		"server/db2": model.Viewer,
 		"agent/db2":  model.Viewer,
 		"client/db1": model.Viewer,

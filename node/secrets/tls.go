@@ -32,7 +32,7 @@ type Certificate struct {
 	ClientCA []byte    `json:"clientCA,omitempty"` // by which PostgreSQL verifies clients, with any revocation lists
 	NotAfter time.Time `json:"notAfter"`           // the earliest of the chain and its root
 
-	NextCRL time.Time `json:"nextCRL,omitzero"` // when the first revocation list expires
+	Expiries model.TLSExpiries `json:"expiries,omitzero"` // without Issued
 
 	// MemberRoots has the Root of each other member by host, as far as it is known. It is nil unless this is hostTLS.
 	MemberRoots map[string][]byte `json:"memberRoots,omitzero"`
@@ -81,7 +81,7 @@ func LoadCertificate(read ReadFunc, c *model.Cluster, now time.Time) (out Certif
 		if err != nil {
 			return out, err
 		}
-		if err := out.setClientCA(caData, spec.CAFile, spec.CRLFile); err != nil {
+		if err := out.setClientCA(caData, spec.CAFile, spec.CRLFile, now); err != nil {
 			return out, fmt.Errorf("key %w", err)
 		}
 	}
@@ -96,6 +96,7 @@ func LoadCertificate(read ReadFunc, c *model.Cluster, now time.Time) (out Certif
 	out.Root = encodeCertificates(chain[last:])
 	firstToExpire := slices.MinFunc(chain, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })
 	out.NotAfter = firstToExpire.NotAfter
+	out.Expiries.Own = firstExpiry(chain)
 	return out, nil
 }
 
@@ -120,7 +121,7 @@ func LoadHostCertificate(read func(string) ([]byte, error), spec model.HostTLS, 
 		return out, err
 	}
 	if spec.CA != "" {
-		if err := out.setClientCA(files, spec.CA, spec.CRL); err != nil {
+		if err := out.setClientCA(files, spec.CA, spec.CRL, now); err != nil {
 			return out, err
 		}
 	}
@@ -128,8 +129,10 @@ func LoadHostCertificate(read func(string) ([]byte, error), spec model.HostTLS, 
 	served := parseCertificates(files[spec.Cert])
 	out.Chain = encodeCertificates(served)
 	out.NotAfter = leaf.NotAfter
+	out.Expiries.Own = model.NewExpiration(leaf.NotBefore, leaf.NotAfter)
 	if chain, err := verify(leaf, parseCertificates(out.Chain, out.ClientCA), now); err == nil {
 		out.Root = encodeCertificates(chain[len(chain)-1:])
+		out.Expiries.Own = firstExpiry(chain)
 	}
 	return out, checkAlgorithms(served)
 }
@@ -145,28 +148,41 @@ func (c *Certificate) setKey(files Data, certFile, keyFile string) (*x509.Certif
 	return pair.Leaf, err
 }
 
-// setClientCA sets ClientCA and NextCRL. crlFile may be empty.
-func (c *Certificate) setClientCA(files Data, caFile, crlFile string) error {
-	c.ClientCA = encodeCertificates(parseCertificates(files[caFile]))
+// firstExpiry returns the one that is announced first.
+func firstExpiry(all []*x509.Certificate) (first model.Expiration) {
+	for _, c := range all {
+		first = first.Sooner(model.NewExpiration(c.NotBefore, c.NotAfter))
+	}
+	return first
+}
+
+// setClientCA sets ClientCA and its Expiries. crlFile may be empty.
+func (c *Certificate) setClientCA(files Data, caFile, crlFile string, now time.Time) error {
+	authorities := parseCertificates(files[caFile])
+	c.ClientCA = encodeCertificates(authorities)
 	if c.ClientCA == nil {
 		return fmt.Errorf("%s is missing or holds no certificate", caFile)
 	}
+
+	// Bundles often keep a CA that has expired beside its successor.
+	valid := slices.DeleteFunc(slices.Clone(authorities), func(a *x509.Certificate) bool { return now.After(a.NotAfter) })
+	c.Expiries.ClientCA = cmp.Or(firstExpiry(valid), firstExpiry(authorities))
 	if crlFile == "" {
 		return nil
 	}
 
-	var expiries []time.Time
+	lists := 0
 	for block, rest := pem.Decode(files[crlFile]); block != nil; block, rest = pem.Decode(rest) {
 		//nolint:staticcheck // ParseRevocationList refuses version 1, which openssl ca writes without a crlnumber
 		if list, err := x509.ParseDERCRL(block.Bytes); err == nil {
 			c.ClientCA = append(c.ClientCA, pem.EncodeToMemory(&pem.Block{Type: "X509 CRL", Bytes: block.Bytes})...)
-			expiries = append(expiries, list.TBSCertList.NextUpdate)
+			c.Expiries.CRL = c.Expiries.CRL.Sooner(model.NewExpiration(list.TBSCertList.ThisUpdate, list.TBSCertList.NextUpdate))
+			lists++
 		}
 	}
-	if len(expiries) == 0 {
+	if lists == 0 {
 		return fmt.Errorf("%s is missing or holds no revocation list in PEM format", crlFile)
 	}
-	c.NextCRL = slices.MinFunc(expiries, time.Time.Compare)
 	return nil
 }
 

@@ -8,14 +8,18 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/service"
+	"github.com/pgctl/pgctl/provision/pki"
 )
 
 // maxTokenStateAge is how stale the local state may be when a token authorizes more than a viewer's read.
 // Beyond it, a consistent read must confirm that the token has not been revoked.
 const maxTokenStateAge = 3 * time.Second
+
+const newTokenHint = "get a new token from an admin and run pgctl context login"
 
 // authenticate identifies the caller by the Authorization header or, if there is none, by the client
 // certificate. It also returns the former owner of a token that is revoked or has expired.
@@ -34,12 +38,32 @@ func (s *server) authenticate(r *http.Request, route Route) (model.Caller, error
 			"a cross-site request cannot use a client certificate")}
 	}
 
-	caller, ok := s.IdentifyCertificate(r.TLS.VerifiedChains[0][0])
+	certificate := r.TLS.VerifiedChains[0][0]
+	caller, ok := s.IdentifyCertificate(certificate)
 	if !ok {
 		return caller, &statusError{http.StatusForbidden, model.Errorf(model.CodeUnauthorized,
 			"the client certificate grants no role").WithHint("use an operator or client certificate")}
 	}
+	if host := pki.HostOf(certificate); host != "" && !route.ForHosts {
+		return caller, &statusError{http.StatusForbidden, model.Errorf(model.CodeUnauthorized,
+			"permission denied: the certificate of host %s can only show the status", host).
+			WithHint("run this where pgctl up ran, or log in with a token: pgctl context login HOST:7432")}
+	}
 	return caller, nil
+}
+
+// announceTokenExpiry adds api.HeaderTokenExpiry if the token of an authenticated request will soon expire.
+func (s *server) announceTokenExpiry(w http.ResponseWriter, r *http.Request) {
+	_, text, ok := strings.Cut(r.Header.Get("Authorization"), " ")
+	if !ok {
+		return
+	}
+
+	hash := sha256.Sum256([]byte(strings.TrimSpace(text)))
+	token, _ := s.Store.State().TokenOf(hash[:])
+	if now := time.Now(); token.Expiration().IsNear(now) {
+		w.Header().Set(api.HeaderTokenExpiry, "token "+token.Name+" "+token.Expiration().Describe(now)+"; "+newTokenHint)
+	}
 }
 
 func (s *server) authenticateToken(r *http.Request, route Route, scheme, text string) (model.Caller, error) {
@@ -66,7 +90,7 @@ func (s *server) authenticateToken(r *http.Request, route Route, scheme, text st
 	if time.Now().After(token.Expires) {
 		return token.Caller, model.Errorf(model.CodeUnauthorized, "token %s expired on %s", token.Name,
 			token.Expires.UTC().Format(time.RFC3339)).
-			WithHint("get a new token from an admin and run pgctl context login")
+			WithHint(newTokenHint)
 	}
 
 	if confirm {
@@ -90,7 +114,7 @@ func (s *server) whileAllowed(w http.ResponseWriter, r *http.Request, route Rout
 	info := requestInfoFrom(r.Context())
 	probe := r.Clone(context.WithoutCancel(r.Context()))
 	info.recheck = func() error {
-		caller, err := s.authenticate(probe, Route{Role: model.Viewer})
+		caller, err := s.authenticate(probe, Route{Role: model.Viewer, ForHosts: route.ForHosts})
 		if model.CodeOf(err) == model.CodeUnauthorized {
 			return err
 		}

@@ -72,6 +72,9 @@ type Route struct {
 	AuditReads bool
 	// ReadOnly makes a POST request count as a read, which is neither audited nor passed to a server.
 	ReadOnly bool
+	// ForHosts opens a viewer's read to the certificates of hosts, which root uses there without any set-up. Its response
+	// must hold no secrets, statements or logs.
+	ForHosts bool
 	// WithoutQuorum accepts a token even if the Raft leader cannot confirm that it has not been revoked.
 	WithoutQuorum bool
 

@@ -103,6 +103,9 @@ func (s *server) wrap(route Route) http.HandlerFunc {
 		caller, err := s.authenticateWithLimits(w, r, route)
 		info := s.newRequestInfo(r, caller, route)
 		info.checked = index
+		if err == nil {
+			s.announceTokenExpiry(w, r)
+		}
 
 		switch {
 		case err != nil:

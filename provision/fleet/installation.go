@@ -19,6 +19,7 @@ import (
 
 	"filippo.io/age"
 
+	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/voters"
@@ -133,6 +134,31 @@ func RootCA(dir, caFile string, passphrase func() (string, error)) (*pki.CA, err
 		return nil, err
 	}
 	return pki.ParseCA(i.keyFile(), []byte(i.Certificate), i.keyFile(), []byte(i.Key))
+}
+
+// RenewCertificate replaces the certificate and key of a client with new ones from the root CA, and returns their end.
+// It contacts no host. It returns CodeInvalid unless cfg has a certificate and a separate key file, and otherwise fails
+// like [RootCA], to which it passes caDir, and like [pki.CA.RenewUser]. Repeat it if it fails to write the files.
+func RenewCertificate(
+	cfg client.Config, caDir string, passphrase func() (string, error), dryRun bool,
+) (time.Time, error) {
+	if cfg.Cert == "" || cfg.Key == "" || cfg.Cert == cfg.Key {
+		return time.Time{}, model.Invalid("cert", "the context has no certificate with a key file of its own").
+			WithHint("a token is not renewed; an admin creates another with pgctl access token create")
+	}
+	root, err := RootCA(caDir, cfg.CA, passphrase)
+	if err != nil {
+		return time.Time{}, err
+	}
+
+	pair, err := root.RenewUser(cfg.Cert, time.Now())
+	if err != nil {
+		return time.Time{}, err
+	}
+	if !dryRun {
+		err = pair.Save(cfg.Cert, cfg.Key)
+	}
+	return pair.Certificate.NotAfter, err
 }
 
 // readPackages loads the .deb and .rpm files in dir, if it is set.

@@ -91,6 +91,11 @@ const ServingValidity = 30 * 24 * time.Hour
 // ServingRenewAt returns the time at which a certificate for PostgreSQL is due for renewal.
 func ServingRenewAt(c *x509.Certificate) time.Time { return c.NotAfter.Add(-ServingValidity * 2 / 3) }
 
+// ServingExpiryOf returns the end of a certificate for PostgreSQL. Its notice begins ten days after [ServingRenewAt].
+func ServingExpiryOf(c *x509.Certificate) model.Expiration {
+	return model.ExpirationWithNotice(c.NotAfter, ServingValidity/3)
+}
+
 // IssueServingBundle is like SignServingCertificate, but generates the key. It returns the key followed by the chain,
 // in PEM. No server renews it, so it lasts as long as a host's certificate. It returns CodeUnauthorized if host is not
 // a host certificate.
@@ -155,6 +160,11 @@ func (a *CA) signChain(template *x509.Certificate, key crypto.PublicKey) ([]byte
 // validityPeriod returns the validity that was requested for c, without the allowance for clock skew.
 func validityPeriod(c *x509.Certificate) time.Duration {
 	return max(c.NotAfter.Sub(c.NotBefore)-clockSkew, time.Second)
+}
+
+// ExpiryOf returns the end of a host certificate. Its notice begins after [RenewAt].
+func ExpiryOf(c *x509.Certificate) model.Expiration {
+	return model.NewExpiration(c.NotAfter.Add(-validityPeriod(c)), c.NotAfter)
 }
 
 // RenewAt returns the time at which c is due for renewal, between 2/3 and 5/6 of its validity period. The

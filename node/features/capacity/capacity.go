@@ -54,9 +54,12 @@ type Deps struct {
 // Routes returns the routes for the room on hosts and for moves.
 func Routes(d Deps) []server.Route {
 	return []server.Route{
-		{Method: "GET", Path: "/capacity", Role: model.Viewer, Handler: server.WithView(d.listRooms), Doc: server.Doc{
-			ID: "listRooms", Summary: "List the hosts' total and free resources", Blocking: true, Response: api.Rooms{},
-		}},
+		{
+			Method: "GET", Path: "/capacity", Role: model.Viewer, ForHosts: true, Handler: server.WithView(d.listRooms),
+			Doc: server.Doc{
+				ID: "listRooms", Summary: "List the hosts' total and free resources", Blocking: true, Response: api.Rooms{},
+			},
+		},
 		{
 			Method: "POST", Path: "/clusters/{name}/move", Role: model.Operator, Scope: server.ScopeCluster,
 			Handler: server.WithBody(d.startMove),

@@ -58,8 +58,10 @@ func (l Loads) Routes() []server.Route {
 			},
 		},
 		{
-			Method: "GET", Path: "/load", Role: model.Viewer, Scope: server.ScopeHandler, Handler: l.getFleetLoad,
-			Doc: server.Doc{ID: "getFleetLoad", Summary: "Get the current load of each cluster", Response: pgview.FleetLoad{}},
+			Method: "GET", Path: "/load", Role: model.Viewer, ForHosts: true, Scope: server.ScopeHandler,
+			Handler: l.getFleetLoad, Doc: server.Doc{
+				ID: "getFleetLoad", Summary: "Get the current load of each cluster", Response: pgview.FleetLoad{},
+			},
 		},
 	}
 }
