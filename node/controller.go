@@ -130,8 +130,8 @@ func (c *controller) evaluate(ctx context.Context, state State, cluster model.Cl
 	leadership, hasLeadership := state.Leadership(cluster.Name)
 	c.queue.active[cluster.Name] = true // cleared below if there is nothing to do
 	delete(c.choices, cluster.Name)
-	var waiting string
-	defer func() { c.node.recordWait(cluster.Name, waiting) }()
+	var decision ha.Decision
+	defer c.node.recordWait(cluster.Name, &decision)
 	c.queue.notePhase(cluster.Name, leadership.Phase, c.node.Clock())
 
 	if cluster.Status.Upgrade.In(model.UpgradeStopping) && cluster.Deleted == nil {
@@ -161,7 +161,6 @@ func (c *controller) evaluate(ctx context.Context, state State, cluster model.Cl
 	}
 
 	view, decision := c.decideWithPause(ctx, cluster, instances, c.view(state, cluster, instances, leadership, tracker))
-	waiting = decision.Waiting
 	c.reportRejection(cluster.Name, &decision)
 	if decision.Next == nil {
 		decision.Replace = append(decision.Replace, readyForReinit(leadership, view, instances)...)
@@ -425,11 +424,11 @@ func (n *Node) recordDecision(cluster string, v ha.View, d ha.Decision) {
 	}
 }
 
-func (n *Node) recordWait(cluster, reason string) {
-	if reason == "" {
+func (n *Node) recordWait(cluster string, d *ha.Decision) {
+	if d.Waiting == "" {
 		n.waiting.Delete(cluster)
 	} else {
-		n.waiting.Store(cluster, reason)
+		n.waiting.Store(cluster, d.Waiting)
 	}
 }
 

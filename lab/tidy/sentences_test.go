@@ -42,6 +42,9 @@ var outsideReaders = map[string]string{
 	"raftstore.unmarshalStrict":           "encoding/json",
 }
 
+// testHelpers check sentences on behalf of the tests of several packages.
+var testHelpers = []string{"node/health/healthtest.Status"}
+
 // editors remove from one of pgctl's own sentences what the reader sees elsewhere. They decide nothing.
 var editors = []string{
 	"model.AsError",                // the field and hint of a wrapped error
@@ -61,7 +64,7 @@ func TestNoDecisionOnSentences(t *testing.T) {
 	}
 
 	found := sentenceMatches(files)
-	allowed := slices.Concat(slices.Collect(maps.Keys(outsideReaders)), editors)
+	allowed := slices.Concat(slices.Collect(maps.Keys(outsideReaders)), editors, testHelpers)
 	for id, positions := range found {
 		if slices.Contains(allowed, id) {
 			continue

@@ -11,7 +11,7 @@ import (
 	"github.com/pgctl/pgctl/node/ha"
 )
 
-// No election starts while a probe sees progress, unless the primary itself reports a failure.
+// No election starts while a probe sees progress, unless the primary itself reports a failure or a suspended postmaster.
 func TestProgressVetoes(t *testing.T) {
 	proptest.Check(t, func(t *rapid.T) {
 		age := func(what string) time.Duration {
@@ -50,7 +50,6 @@ func TestProgressVetoes(t *testing.T) {
 		primary.Report.HealthCheckAge = age("proof")
 		primary.Report.CommitWait = age("waiting")
 		primary.Report.Unresponsive = rapid.Bool().Draw(t, "unresponsive")
-		primary.Report.Frozen = rapid.Bool().Draw(t, "frozen")
 		v.Members[1].Report.Probe = &ha.Probe{
 			Primary:  "aaaaaaaa",
 			Epoch:    4,

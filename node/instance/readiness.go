@@ -19,6 +19,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/postgres/hba"
 	"github.com/pgctl/pgctl/system/netif"
@@ -143,9 +144,7 @@ func describeObstacle(err error) string {
 func (k *readinessKeeper) tryLogins(ctx context.Context, task *node.Task, files string) {
 	previous := k.logins
 	k.logins = map[model.Incarnation]*loginTrial{}
-	var trials sync.WaitGroup
-	defer trials.Wait()
-
+	var due []func()
 	for _, m := range task.View.Members {
 		mayLead := m.Desired == model.DesiredRunning && task.Cluster.Spec.Tags[m.Name].Promotable()
 		if m.Incarnation == k.self.Incarnation || !mayLead {
@@ -162,9 +161,10 @@ func (k *readinessKeeper) tryLogins(ctx context.Context, task *node.Task, files 
 		ip, _ := netip.ParseAddr(address) // for a name, only the audit notices another source
 		inputs := fmt.Sprint(files, address, task.Cluster.Status.Port, netif.SourceFor(ip))
 		if k.isOutdated(&t.trial, inputs) {
-			trials.Go(func() { k.tryLogin(ctx, t, inputs, m.Incarnation, address) })
+			due = append(due, func() { k.tryLogin(ctx, t, inputs, m.Incarnation, address) })
 		}
 	}
+	service.Each(due, func(_ int, try func()) { try() })
 }
 
 // tryLogin blames the login only if the other instance works meanwhile. Otherwise it leaves t outdated.

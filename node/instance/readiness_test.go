@@ -30,7 +30,7 @@ func TestReadinessIsTriedOnlyOnEvidenceOrRarely(t *testing.T) {
 	if found := keeper.current; !triesAfter(0) || found().StartError != "" || found().PromotionError != "" {
 		t.Fatalf("at first: %+v", found())
 	}
-	b.sql(s, "create table written as select 1")
+	b.sql(s, "create table public.written as select 1")
 	if triesAfter(time.Microsecond) {
 		t.Error("a trial was repeated without evidence")
 	}

@@ -3324,6 +3324,24 @@ components:
         restoreFailed: {type: string, format: date-time, description: '`restoreFailed` is when a restore or drill last found a file of the backup missing or damaged.'}
         checked: {$ref: '#/components/schemas/Verdict', description: '`checked` is what the last drill or failed restore found in the restored data. `unusable` takes precedence.'}
         key: {type: string, description: '`key` is the public age key that was found to suffice for the backup, its first WAL and its timeline''s history.'}
+    Blocker:
+      type: object
+      description: Blocker is a process or a prepared transaction. Its names are not to be trusted.
+      required: [kind]
+      properties:
+        kind: {type: string, enum: [session, prepared, replay, process]}
+        pid: {type: integer}
+        gid: {type: string, description: of a prepared transaction}
+        role: {type: string}
+        database: {type: string}
+        state: {type: string, description: '`state` is that of a session, as in pg_stat_activity, or the type of another process.'}
+        age: {type: integer, description: 'in nanoseconds; of its transaction, if it has one'}
+    Blockers:
+      type: object
+      description: Blockers are the transactions of applications that hold up an instance. Their ages are rounded down, so that reports seldom change.
+      properties:
+        queue: {$ref: '#/components/schemas/LockQueue', description: '`queue` is the longest of those that have lasted.'}
+        oldest: {$ref: '#/components/schemas/Blocker', description: '`oldest` is the oldest transaction of a session, if that has been open for hours.'}
     Branch:
       type: object
       description: Branch describes archived WAL that leaves the history of a cluster's primary. A copy of the cluster has written it, or the cluster itself before its hosts were reverted to snapshots. The files do not tell which.
@@ -3576,6 +3594,7 @@ components:
         losesPrimary: {type: boolean}
         newPrimary: {$ref: '#/components/schemas/InstanceRef', description: '`newPrimary` is the likeliest successor. The `alternatives` are as well qualified: one of them wins if it has more WAL at that moment, or fewer primaries on its host when the election takes place.'}
         alternatives: {type: array, items: {$ref: '#/components/schemas/InstanceRef'}}
+        risk: {type: string, description: '`risk` is what would be wrong although it accepts writes, such as a new primary that no standby could follow.'}
         mayLoseCommits: {type: boolean, description: '`mayLoseCommits` is true if acknowledged commits may exist only on the lost instances.'}
         roomOn: {type: array, items: {type: string}, description: '`roomOn` lists the hosts that could take replacements for the lost instances. `noRoom` is why one fits nowhere.'}
         noRoom: {type: string}
@@ -4082,6 +4101,7 @@ components:
       description: EventDetails has facts from the message of an event as values. Each field belongs to the kinds that it names.
       properties:
         cause: {type: string, description: '`cause` is the part of the message that describes the fault, without what follows from it. It is for display only. outage.began, primary.failed, primary.slow and primary.stopped have it.'}
+        estimatedFrom: {type: string, format: date-time, description: '`estimatedFrom` is set on outage.ended if no server could watch the outage. It is when the cluster was last known to accept writes, so the outage may have been shorter.'}
         subject: {type: string, description: '`subject` is the host or other thing that problem.began and problem.ended are about, if they name no cluster.'}
         standbys: {type: array, items: {type: string}, description: '`standbys` names the instances that may acknowledge commits after rule.confirmed.'}
         divergedWAL: {$ref: '#/components/schemas/DivergedWAL', description: '`divergedWAL` is what wal.diverged reports, unless that WAL could not be read. In revert.repository, its From is the start of the segment with the fork.'}
@@ -4098,6 +4118,13 @@ components:
         ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
         events: {type: array, items: {$ref: '#/components/schemas/Event'}, description: oldest first}
         omitted: {type: integer, description: '`omitted` counts the events that the limit has left out: later ones with ?after=, and otherwise earlier ones.'}
+    Expiration:
+      type: object
+      description: Expiration is the end of a certificate, a revocation list or a token. The zero value is never announced.
+      required: [notice, end]
+      properties:
+        notice: {type: string, format: date-time, description: from when people should be told; whatever renews itself has done so before}
+        end: {type: string, format: date-time}
     Expiry:
       type: object
       description: Expiry names the files of an earlier series that are no longer listed, and must be deleted from its repository.
@@ -4111,6 +4138,7 @@ components:
       description: FailoverDurations breaks down the duration of a change of primary, as measured by the Raft leader. It is zero while the change is in progress.
       properties:
         detection: {type: integer, description: in nanoseconds; last sign of the former primary to start of election}
+        beforeRequest: {type: integer, description: in nanoseconds; `beforeRequest` is how much longer the outage had lasted when a switchover or a manual failover was requested.}
         election: {type: integer, description: in nanoseconds; until a candidate was chosen}
         promotion: {type: integer, description: in nanoseconds; until it was promoted and had enough standbys}
         opening: {type: integer, description: in nanoseconds; until it accepted clients}
@@ -4335,6 +4363,7 @@ components:
         revision: {type: integer}
         heartbeatKey: {type: string, contentEncoding: base64, description: public X25519 key}
         issuer: {type: string, description: identifies the CA that has signed its certificate}
+        certificateExpiry: {$ref: '#/components/schemas/Expiration', description: '`certificateExpiry` is the end of the certificate that its daemon presents.'}
         boot: {type: string, description: '`boot` is the kernel''s boot ID. `rebooting` is set for a planned reboot, and ends when `boot` changes.'}
         rebooting: {type: boolean}
         duplicate: {type: string, description: '`duplicate` is the IP address of a second machine that reports as this host, such as a clone. It may equal `address`.'}
@@ -4455,6 +4484,7 @@ components:
         code: {type: string, description: 'the problem that the status showed, if that is known'}
         wait: {type: string, description: 'how long clients could not commit, in words'}
         waitMs: {type: integer, description: absent unless it has been measured to the end}
+        estimated: {type: boolean, description: '`estimated` is true if no server could watch the incident. It may then have begun later, and been shorter.'}
         loss: {type: string, enum: [none, possible, unknown]}
         lossReason: {type: string}
         actions: {type: array, items: {type: string}, description: 'what pgctl did, in order'}
@@ -4627,6 +4657,7 @@ components:
         catchUp: {$ref: '#/components/schemas/CatchUp', description: only while recruiting}
         scheduled: {$ref: '#/components/schemas/ScheduledTask'}
         detectionTime: {type: integer, description: in nanoseconds; time taken to detect the last failure}
+        beforeRequest: {type: integer, description: in nanoseconds; see FailoverDurations}
         history: {type: array, items: {$ref: '#/components/schemas/TimelineRecord'}, description: oldest first}
         systemID: {type: string}
         revision: {type: integer, description: store index of the last change}
@@ -4689,6 +4720,7 @@ components:
         guardArmed: {type: boolean, description: the guard stops it when its lease expires}
         failsafePrimary: {type: string, description: primary whose failsafe check includes it}
         portError: {type: string, description: '`portError` says which hosts cannot open a connection to the instance''s port, if none that tried could.'}
+        readiness: {$ref: '#/components/schemas/Readiness', description: '`readiness` is what the instance has found when it last tried its next steps.'}
         commitWaitMs: {type: integer, description: '`commitWaitMs` is the age of the oldest commit that waits for synchronous standbys.'}
         stalledMs: {type: integer, description: '`stalledMs` is the longest time for which a commit, a login or a health check has been waiting for a primary.'}
         replayPaused: {type: boolean, description: '`replayPaused` is true after pg_wal_replay_pause.'}
@@ -4709,6 +4741,7 @@ components:
         loginError: {type: string, description: '`loginError` is a setting that makes the logins of clients fail, but not those of pgctl.'}
         invalidDatabases: {type: string, description: '`invalidDatabases` names the declared databases that an unfinished DROP DATABASE has left invalid.'}
         upstreamError: {type: string, description: '`upstreamError` is why a standby that does not stream cannot connect to its upstream.'}
+        upstreamUnreachable: {type: boolean, description: '`upstreamUnreachable` is true if that is because the network gives no answer.'}
         guardError: {type: string, description: '`guardError` is why no guard enforces the primary''s lease.'}
         poolerError: {type: string, description: '`poolerError` is the reason why a pooler on the instance''s host does not work, or why the primary cannot serve one.'}
         virtualIPs: {$ref: '#/components/schemas/VirtualIPFaults', description: '`virtualIPs` is what is wrong with those of the cluster''s virtual IPs that belong on the instance''s host.'}
@@ -4719,6 +4752,7 @@ components:
         diskShortage: {type: string, description: '`diskShortage` says what a full disk lacks, such as "the WAL disk is out of inodes".'}
         vacuumBlocker: {type: string, description: '`vacuumBlocker` is the replication slot on the primary that keeps VACUUM from removing dead rows.'}
         shortages: {$ref: '#/components/schemas/Shortages', description: '`shortages` is what the instance is running out of, other than disk space.'}
+        expiring: {$ref: '#/components/schemas/TLSExpiries', description: '`expiring` has those certificates and revocation lists of the instance that will soon expire, or have expired.'}
         poolerConnections: {$ref: '#/components/schemas/ConnectionUse', description: '`poolerConnections` is the limit that the pooler on the instance''s host has nearly or fully reached.'}
         replicaPoolerConnections: {$ref: '#/components/schemas/ConnectionUse', description: '`replicaPoolerConnections` is the same for the replica pooler.'}
         formerLSN: {type: string, examples: [16/B374D848], description: '`formerLSN` is where a primary''s WAL was last seen to end, from when it stops until its position is known again.'}
@@ -4728,6 +4762,7 @@ components:
         copied: {type: integer, description: '`copied` and `toCopy` are the bytes of a running base backup or restore. `toCopy` is an estimate.'}
         toCopy: {type: integer}
         walStep: {type: string, description: '`walStep` says what a restore does, such as "replaying WAL", while those bytes are WAL rather than data.'}
+        blockers: {$ref: '#/components/schemas/Blockers', description: '`blockers` are the transactions that hold up the instance''s clients or VACUUM.'}
         warmth: {$ref: '#/components/schemas/Warmth', description: '`warmth` is set on a standby that has a list of the primary''s hot blocks, and on a new primary that loads them.'}
         archived: {type: string, examples: [16/B374D848], description: '`archived` is the LSN below which the primary has archived all WAL, also with the team''s archive command.'}
         archiveError: {type: string, description: '`archiveError` is the reason why WAL archiving on the primary fails or lags.'}
@@ -4779,7 +4814,18 @@ components:
         calls: {type: number, description: per second}
         timeMs: {type: number, description: execution time per second}
         rows: {type: number, description: per second}
+        callMs: {type: number, description: '`callMs` is the time per call. It is absent without calls.'}
+        callSampled: {type: boolean, description: '`callSampled` is true if `callMs` is estimated from the samples, because they show far more time than `timeMs`. That leaves out planning, the commit, and most waits for the lock of a table.'}
+        waits: {type: array, items: {$ref: '#/components/schemas/PgviewWait'}, description: '`waits` says what the sampled sessions waited for, beginning with the largest share.'}
         before: {$ref: '#/components/schemas/Usage', description: '`before` is absent unless both ranges have samples. It is zero if the name was too small to be kept then.'}
+    LockQueue:
+      type: object
+      description: LockQueue is the sessions that wait for one `blocker`, directly or behind each other.
+      required: [blocker, waiting, lasted]
+      properties:
+        blocker: {$ref: '#/components/schemas/Blocker'}
+        waiting: {type: integer, description: sessions}
+        lasted: {type: integer, description: in nanoseconds; for how long any have waited}
     LogEntry:
       type: object
       description: LogEntry is a message in PostgreSQL's log. Its text comes from database clients and may contain anything.
@@ -4819,6 +4865,13 @@ components:
         unchecked: {type: string, examples: [16/B374D848], description: '`unchecked` is where writes resumed after the first such failover since which the consumer has not been seen.'}
         gap: {type: string, enum: [lost, data-replaced, recreated, earlier-data, consumer-ahead], description: '`gap`, if not empty, is why the consumer may have missed changes. An operator clears it.'}
         gapDetail: {type: string, description: '`gapDetail` describes the evidence that the consumer is ahead. It is for display only.'}
+    LoginFault:
+      type: object
+      description: LoginFault is a failed login to another instance of the cluster.
+      required: [to, error]
+      properties:
+        to: {type: string}
+        error: {type: string}
     LoginMethods:
       type: object
       description: LoginMethods is the response to GET /v1/login.
@@ -5190,6 +5243,13 @@ components:
         end: {type: string, examples: [16/B374D848], description: '`end` is where all builds end if `origin` has no target and its archive is still growing.'}
         building: {type: boolean, description: 'the archive reaches the target, so the builds may begin'}
         stopping: {type: boolean, description: false until the restore is known to be possible}
+    PgviewWait:
+      type: object
+      description: A Wait is a part of the samples of a query.
+      required: [type, percent]
+      properties:
+        type: {type: string, description: 'wait_event_type as in pg_stat_activity, "CPU" for none, or "(other)"'}
+        percent: {type: integer}
     Placement:
       type: object
       description: Placement restricts the hosts on which instances may run.
@@ -5441,6 +5501,16 @@ components:
         from: {type: string, format: date-time}
         to: {type: string, format: date-time}
         seconds: {type: integer, description: '`seconds` is how much of it has samples. Means and rates refer to that, so a gap does not lower them.'}
+    Readiness:
+      type: object
+      description: Readiness is what an instance has found when it last tried its next steps. The zero value has no obstacle, also because nothing has been tried yet.
+      properties:
+        startError: {type: string, description: '`startError` is why PostgreSQL could not be started again.'}
+        promotionError: {type: string, description: '`promotionError` is why the instance could neither take part in an election nor be promoted.'}
+        receiverError: {type: string, description: '`receiverError` is why it could start no new WAL receiver.'}
+        logins: {type: array, items: {$ref: '#/components/schemas/LoginFault'}, description: '`logins` lists the possible primaries that would not admit it for replication.'}
+        networks: {type: integer, description: '`networks` identifies the list of client networks for which its host has looked up routes, or is 0.'}
+        unrouted: {type: array, items: {type: string}, description: '`unrouted` lists those of them to which it has no route, as CIDR blocks.'}
     RecoverRequest:
       type: object
       description: RecoverRequest is the body of POST /v1/servers/{name}/recover.
@@ -6117,6 +6187,7 @@ components:
         released: {type: boolean, description: '`to` cannot take over directly; a normal election follows'}
         lossy: {type: boolean, description: the operator accepted the loss of acknowledged commits}
         fence: {type: boolean, description: 'despite `lossy`, wait until `from` can no longer commit'}
+        electionAge: {type: integer, description: in nanoseconds; `electionAge` is how long the election of this epoch had run when a manual failover was requested. It is for display only.}
     SyncRule:
       type: object
       description: 'SyncRule is the condition for acknowledging a commit: any `acks` of `standbys` must have flushed it. It corresponds to synchronous_standby_names on `primary`. `lost` lists the incarnations that may have acknowledged commits under the rule and whose data no longer exists. `acks` ≤ len(`standbys`)+len(`lost`) always holds. A newly requested rule has `acks` ≤ len(`standbys`), and `acks` is 0 only if there are no standbys.'
@@ -6137,6 +6208,14 @@ components:
         caFile: {type: string, description: 'CAs of client certificates; empty: pgctl''s root'}
         caSecretName: {type: string, description: 'holds `caFile` and `crlFile`; empty: `secretName`'}
         crlFile: {type: string, description: revocation lists of the CAs in `caFile`}
+    TLSExpiries:
+      type: object
+      description: TLSExpiries has what can expire in the TLS configuration of an instance.
+      properties:
+        issued: {$ref: '#/components/schemas/Expiration', description: 'the certificate from pgctl''s CA, while it is served'}
+        own: {$ref: '#/components/schemas/Expiration', description: the chain of spec.tls or hostTLS}
+        clientCA: {$ref: '#/components/schemas/Expiration', description: the CAs by which clients are verified}
+        crl: {$ref: '#/components/schemas/Expiration', description: their revocation lists}
     Tags:
       type: object
       description: Tags are per-instance options, modeled on Patroni's tags.
@@ -6317,13 +6396,16 @@ components:
         checksums: {type: boolean, description: '`checksums` makes the rollback of an online upgrade compare all rows while writes wait.'}
     Usage:
       type: object
-      description: Usage is a mean over a range. All values but sessions come from pg_stat_statements, and exist only for queries.
+      description: Usage is a mean over a range. All values but sessions exist only for queries. The rates come from pg_stat_statements.
       required: [sessions]
       properties:
         sessions: {type: number}
         calls: {type: number, description: per second}
         timeMs: {type: number, description: execution time per second}
         rows: {type: number, description: per second}
+        callMs: {type: number, description: '`callMs` is the time per call. It is absent without calls.'}
+        callSampled: {type: boolean, description: '`callSampled` is true if `callMs` is estimated from the samples, because they show far more time than `timeMs`. That leaves out planning, the commit, and most waits for the lock of a table.'}
+        waits: {type: array, items: {$ref: '#/components/schemas/PgviewWait'}, description: '`waits` says what the sampled sessions waited for, beginning with the largest share.'}
     VIPEndpoint:
       type: object
       description: VIPEndpoint is an address that moves between the hosts of one subnet.
@@ -6509,4 +6591,5 @@ components:
       properties:
         index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
         ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
+        partial: {type: string, description: see ClusterStatus}
         losses: {type: array, items: {$ref: '#/components/schemas/Loss'}, description: 'hosts by name, then data centers by name'}

@@ -69,6 +69,7 @@ func (i item) problem(now time.Time) api.Problem {
 		Message: i.name + " " + i.Describe(now),
 		Reason:  i.effect,
 		Hint:    i.remedy,
+		Concern: api.ConcernHeadroom,
 	}
 	if i.needed && i.IsImminent(now) {
 		p.Level = api.LevelDegraded
