@@ -144,7 +144,7 @@ func printTimelines(w io.Writer, d api.ClusterDetail, events []model.Event) {
 	for _, e := range events {
 		if e.Kind == model.EventTimelineForeign {
 			fmt.Fprintf(w, "-\t%s\t-\t%s\t%s%s\t%s\n",
-				e.At.UTC().Format(time.RFC3339), e.Instance, model.TimelineForeign, strings.Repeat("\t-", 6), e.Message)
+				e.At.UTC().Format(time.RFC3339), e.Instance, model.TimelineForeign, strings.Repeat("\t-", 7), e.Message)
 		}
 	}
 }
