@@ -28,6 +28,7 @@ type Options struct {
 	OSUser      string       // runs PostgreSQL if the daemon is root; defaults to "postgres"
 	User        model.OSUser // replaces OSUser for a new incarnation; NewHandle sets it to that of an existing one
 	CheckOnly   bool         // it has no data, and its tools check a user's input; under systemd they run in units
+	Replaced    bool         // its directory has been set aside, and has model.ReplacedSuffix
 	Processes   Processes
 	DiskProbes  *DiskProbes       // shared by the instances of a host; may be nil
 	Groups      func() []uint32   // further groups of the postmaster; may be nil
@@ -138,7 +139,11 @@ func (h *Handle) Files() userfs.Files { return userfs.As(h.credential) }
 // Dir returns the directory of this incarnation, which holds the data directory, logs and state files.
 // PostgreSQL can write only to its subdirectories; see ProtectState.
 func (h *Handle) Dir() string {
-	return filepath.Join(h.Data, "instances", h.Name, string(h.Incarnation))
+	dir := filepath.Join(h.Data, "instances", h.Name, string(h.Incarnation))
+	if h.Replaced {
+		return dir + model.ReplacedSuffix
+	}
+	return dir
 }
 
 // PGData returns the data directory.

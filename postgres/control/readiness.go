@@ -43,7 +43,11 @@ func (h *Handle) TryStart(ctx context.Context) error {
 	}
 
 	// PostgreSQL prints a parameter that it computes only after it has done all that; see GUC_RUNTIME_COMPUTED.
-	return withoutBoilerplate(h.runConfined(ctx, dir, "", "-C", "data_checksums", "-D", dir))
+	args := []string{"-C", "data_checksums", "-D", dir}
+	if h.Replaced { // its configuration names the TLS files by their former paths
+		args = append(args, "-c", "ssl=off")
+	}
+	return withoutBoilerplate(h.runConfined(ctx, dir, "", args...))
 }
 
 // checkDataDirectory applies the rules of PostgreSQL's checkDataDir, which a postmaster on a copy cannot.
