@@ -156,6 +156,7 @@ linters:
             - github.com/pgctl/pgctl/node/peer
             - github.com/pgctl/pgctl/node/rollout
             - github.com/pgctl/pgctl/node/standby
+            - github.com/pgctl/pgctl/node/successor
         daemon-core: # knows features only as a feature.Feature
           files:
             - "${base-path}/node/**"

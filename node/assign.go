@@ -86,7 +86,7 @@ func (c *controller) assign(
 		return nil // a primary that was elected while it was being removed does not wait
 	case plan.Switchover && c.node.Clock()-c.switchoverAt[cluster.Name] >= switchoverRetryInterval:
 		c.switchoverAt[cluster.Name] = c.node.Clock()
-		c.vacatePrimary(ctx, l, successor(state, l, instances))
+		c.vacatePrimary(ctx, l, chooseSuccessor(state, l, instances))
 		return nil
 	case plan.Switchover:
 		return nil // no standby has taken over yet; keep managing the cluster as usual
@@ -141,8 +141,8 @@ func (c *controller) reportUnplaced(ctx context.Context, cluster *model.Cluster,
 	})
 }
 
-// successor returns the instance that was added to replace the primary on request, or "".
-func successor(state State, l model.Leadership, instances []model.Instance) model.Incarnation {
+// chooseSuccessor returns the instance that was added to replace the primary on request, or "".
+func chooseSuccessor(state State, l model.Leadership, instances []model.Instance) model.Incarnation {
 	at := slices.IndexFunc(instances, func(i model.Instance) bool { return i.Incarnation == l.Primary })
 	for _, i := range instances {
 		if at >= 0 && i.Host == instances[at].MoveTo && i.Desired != model.DesiredRemoved && !isMoving(state, i) {

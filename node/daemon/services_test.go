@@ -13,14 +13,14 @@ import (
 func TestWhoMayCallPeerMethods(t *testing.T) {
 	want := map[peer.Callers][]string{
 		peer.AnyHost: {
-			"changes.scan", "changes.sessions", "check-ports", "clients.read", "disk-faults",
+			"changes.scan", "changes.sessions", "check-ports", "clients.read", "confirm-successor", "disk-faults",
 			"failsafe", "handover", "host-certificate-root", "index", "instance-certificate", "invite", "keyring",
 			"last-contact", "live", "load.current", "load.read", "logs.read", "named-secret", "passwords",
 			"pause-poolers", "postgres-certificate", "probe", "refresh", "renew", "serves-writes", "source", "view",
 			"voter-change",
 		},
 		peer.ServersOnly: {
-			"advice.facts", "check-hosts", "checkpoint", "initdb-options", "inspect-source", "installation", "instance-deleted",
+			"advice.facts", "check-hosts", "checkpoint", "initdb-options", "inspect-source", "installation",
 			"instance-stopped", "leftovers.list", "leftovers.remove", "maintenance", "mark-repository",
 			"parameters", "plan-request",
 			"preflight-address", "preflight-member", "preflight-recover", "preview-online-upgrade",

@@ -11,16 +11,21 @@ import (
 	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/node/operations/core"
+	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/service"
+	"github.com/pgctl/pgctl/node/successor"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
 // builtIn declares the settings, secrets and operations of the packages that lie below package feature.
 func builtIn(env feature.Env) feature.Feature {
 	rotator := &secrets.Rotator{Store: env.Store}
+	successors := successor.Host{Name: env.Config.Name, Store: env.Store, Locate: env.Postgres.LocateWithPrograms}
+	methods := env.Handover.Methods()
+	methods[successor.Method] = peer.Handle(peer.AnyHost, successors.Serve)
 	return feature.Feature{
-		Methods:           env.Handover.Methods(),
+		Methods:           methods,
 		HostControllers:   []service.Controller{env.Handover.Controller()},
 		LeaderControllers: []service.Controller{rotator.Controller()},
 		Operations:        core.Kinds(),
