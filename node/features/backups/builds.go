@@ -96,11 +96,10 @@ func (r *Replacer) awaitBuilds(ctx context.Context, state *raftstore.State, c *m
 	}
 
 	next := *c.Status.Restore
-	next.Stopping = true
 	next.Builds = d.ready
 	next.Origin = new(*next.Origin)
 	next.Origin.Backup = views[0].status.Backup // the planned one may have been bad
-	return r.update(ctx, c, &next)
+	return r.stop(ctx, state, c, next, true)    // a host that stays silent loses its build
 }
 
 func (r *Replacer) viewBuilds(

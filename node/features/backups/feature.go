@@ -40,7 +40,6 @@ func New(env feature.Env, offline bool) feature.Feature {
 		InstanceRoutes: []forward.Route{agent.scriptRoute()},
 		Methods: map[string]peer.Method{
 			MethodStopped: peer.Handle(peer.ServersOnly, agent.ServeStopped),
-			MethodDeleted: peer.Handle(peer.ServersOnly, agent.ServeDeleted),
 			methodRoom:    peer.Handle(peer.ServersOnly, agent.serveRoom),
 			methodBuild:   peer.Handle(peer.ServersOnly, builder.serveStatus),
 		},

@@ -54,6 +54,9 @@ func (h handlers) restore(w http.ResponseWriter, r *http.Request, request api.Re
 		}
 	}
 	if pending != nil {
+		if err := confirmSuccessor(r.Context(), h.peers, state, &c, pending, h.liveStatus(c.Name)); err != nil {
+			return err
+		}
 		if predicted, ok := predictRestore(state, pending.Origin, h.live); ok {
 			plan.RestoreTime = predicted
 			plan.Summary += "; it takes " + predicted.String()

@@ -3,10 +3,7 @@ package backups
 import (
 	"context"
 	"errors"
-	"fmt"
-	"io/fs"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/pgctl/pgctl/api"
@@ -16,15 +13,12 @@ import (
 	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/service"
+	"github.com/pgctl/pgctl/node/successor"
 	"github.com/pgctl/pgctl/raftstore"
-	"github.com/pgctl/pgctl/system/userfs"
 )
 
-// The peer RPCs that [Agent.ServeStopped] and [Agent.ServeDeleted] answer.
-const (
-	MethodStopped = "instance-stopped"
-	MethodDeleted = "instance-deleted"
-)
+// MethodStopped is the peer RPC that [Agent.ServeStopped] answers.
+const MethodStopped = "instance-stopped"
 
 const (
 	askInterval  = 250 * time.Millisecond
@@ -100,12 +94,6 @@ func (r *Replacer) begin(ctx context.Context, state *raftstore.State, c *model.C
 		if stop {
 			stop, refusal = mayReach(state, c, waited)
 		}
-	} else if last := c.Status.Replaced[len(c.Status.Replaced)-1]; c.VersionOf(last) != c.Spec.Version {
-		isDeleted := func(i model.Instance) (bool, error) { return r.ask(ctx, state, MethodDeleted, i) }
-		stop, refusal = mayRollBack(last, isDeleted, waited)
-	} else if r.isDeleted(ctx, state, last) {
-		stop = false
-		refusal = "the directories with the previous data have been deleted"
 	}
 
 	if refusal != "" {
@@ -118,7 +106,7 @@ func (r *Replacer) begin(ctx context.Context, state *raftstore.State, c *model.C
 	next := *c.Status.Restore
 	switch {
 	case len(next.Builds) == 0:
-		next.Stopping = true
+		return r.stop(ctx, state, c, next, waited <= abandonAfter)
 	case !next.Origin.Clone.HasTarget() && isRunning(c) && !held && c.Flushed() < c.Revision:
 		return r.giveUp(ctx, state, c, "no primary has archived the latest WAL; repeat the command, or choose a target")
 	default:
@@ -126,6 +114,45 @@ func (r *Replacer) begin(ctx context.Context, state *raftstore.State, c *model.C
 		next.End = commonEnd(state, c)
 	}
 	return r.update(ctx, c, &next)
+}
+
+// stop stops the cluster for the restore next, once its successor is confirmed. If patient is set, a silent host is
+// asked again later, because its daemon may be restarting.
+func (r *Replacer) stop(
+	ctx context.Context, state *raftstore.State, c *model.Cluster, next model.PendingRestore, patient bool,
+) error {
+	err := confirmSuccessor(ctx, r.Peers, state, c, &next, r.LiveStatus(c.Name))
+	if patient && errors.Is(err, successor.ErrNoAnswer) {
+		return nil
+	}
+	if err != nil {
+		return r.fail(ctx, state.LastOperation(c.Name, model.OpRestore), c, err)
+	}
+
+	next.Stopping = true
+	return r.update(ctx, c, &next)
+}
+
+// confirmSuccessor asks the hosts on which c is to serve after a restore, its undoing or the rollback of an upgrade.
+func confirmSuccessor(
+	ctx context.Context, peers *peer.Client, state *raftstore.State, c *model.Cluster, pending *model.PendingRestore,
+	live []api.LiveStatus,
+) error {
+	serving := isRunning(c) && hasOpenPrimary(live)
+	switch {
+	case pending.Stopping:
+		return nil
+	case pending.Origin == nil:
+		return successor.ConfirmReturn(ctx, peers, state, c, serving)
+	case !serving:
+		return nil
+	}
+
+	place, _ := state.Primary(c.Name)
+	if len(pending.Builds) > 0 {
+		place, _ = state.Instance(pending.Builds[0].Instance)
+	}
+	return successor.Confirm(ctx, peers, state, successor.Successor{Instance: place, NewVersion: c.Spec.Version})
 }
 
 func (r *Replacer) update(ctx context.Context, c *model.Cluster, next *model.PendingRestore) error {
@@ -190,46 +217,6 @@ func mayReach(state *raftstore.State, c *model.Cluster, waited time.Duration) (s
 	return refusal == "", refusal
 }
 
-// mayRollBack is like mayStop for the rollback of an upgrade to g. That cannot be undone, so a host must first confirm
-// that it has data with which the old version can start: the primary's or, if that was linked, a complete standby's.
-func mayRollBack(
-	g model.Generation, isDeleted func(model.Instance) (bool, error), waited time.Duration,
-) (stop bool, refusal string) {
-	needed := []model.Incarnation{g.Leadership.Primary}
-	if slices.Contains(g.Discarded, g.Leadership.Primary) {
-		needed = g.Leadership.Rule.Standbys
-	}
-
-	var problems []string
-	for _, i := range g.Instances {
-		if !slices.Contains(needed, i.Incarnation) {
-			continue
-		}
-		switch deleted, err := isDeleted(i); {
-		case err != nil:
-			problems = append(problems, "that of "+i.Name+" is on "+i.Host+", which does not answer")
-		case deleted:
-			problems = append(problems, "that of "+i.Name+" has been deleted from "+i.Host)
-		default:
-			return true, ""
-		}
-	}
-
-	if waited <= abandonAfter { // a daemon may be restarting
-		return false, ""
-	}
-	return false, fmt.Sprintf("PostgreSQL %d would have no data to start from: %s",
-		g.Version, strings.Join(problems, "; "))
-}
-
-// isDeleted reports whether all hosts of g confirm that they no longer have its data.
-func (r *Replacer) isDeleted(ctx context.Context, state *raftstore.State, g model.Generation) bool {
-	return !slices.ContainsFunc(g.Instances, func(i model.Instance) bool {
-		deleted, err := r.ask(ctx, state, MethodDeleted, i)
-		return err != nil || !deleted
-	})
-}
-
 // replace swaps the incarnations once the hosts have confirmed that the old ones are stopped.
 func (r *Replacer) replace(ctx context.Context, state *raftstore.State, c *model.Cluster) error {
 	l, _ := state.Leadership(c.Name)
@@ -242,7 +229,7 @@ func (r *Replacer) replace(ctx context.Context, state *raftstore.State, c *model
 	pending := c.Status.Restore
 	var available []model.Build
 	for _, i := range instances {
-		stopped, err := r.ask(ctx, state, MethodStopped, i)
+		stopped, err := r.isStopped(ctx, state, i)
 		if (err == nil && !stopped) || (err != nil && pending.WaitsFor(&l, i.Incarnation)) {
 			return nil
 		}
@@ -281,10 +268,10 @@ func successorOf(i model.Instance, builds []model.Build) (next model.Build, isBu
 	return model.Build{Instance: i.Name, Host: i.Host, Incarnation: node.NewIncarnation()}, false
 }
 
-func (r *Replacer) ask(ctx context.Context, state *raftstore.State, method string, i model.Instance) (bool, error) {
+func (r *Replacer) isStopped(ctx context.Context, state *raftstore.State, i model.Instance) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	return askHost[bool](ctx, r.Peers, state, i.Host, method, i)
+	return askHost[bool](ctx, r.Peers, state, i.Host, MethodStopped, i)
 }
 
 func askHost[Answer any](
@@ -311,16 +298,4 @@ func (a *Agent) ServeStopped(_ context.Context, _ string, asked model.Instance) 
 	}
 	_, _, _, running := pg.Processes.Find(pg.PGData())
 	return !running, nil
-}
-
-// ServeDeleted reports whether this host has no directory for a replaced incarnation. It fails only if Locate does; a
-// directory that cannot be examined counts as present.
-func (a *Agent) ServeDeleted(_ context.Context, _ string, i model.Instance) (bool, error) {
-	pg, _, err := a.locate(i)
-	if err != nil {
-		return false, err
-	}
-	_, before := userfs.Own.Lstat(pg.Dir()) // in this order, because it may be renamed meanwhile
-	_, after := userfs.Own.Lstat(pg.Dir() + model.ReplacedSuffix)
-	return errors.Is(before, fs.ErrNotExist) && errors.Is(after, fs.ErrNotExist), nil
 }

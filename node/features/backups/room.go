@@ -79,11 +79,7 @@ type layout struct {
 func (h handlers) measureSite(
 	ctx context.Context, state *raftstore.State, c *model.Cluster, origin *model.Origin,
 ) restoreSite {
-	var live []api.LiveStatus
-	if h.live != nil {
-		live = h.live(c.Name)
-	}
-
+	live := h.liveStatus(c.Name)
 	s := restoreSite{cluster: c, target: origin.Clone}
 	s.serving = isRunning(c) && hasOpenPrimary(live)
 	s.primary, _ = state.Primary(c.Name)

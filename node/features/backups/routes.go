@@ -62,12 +62,16 @@ type handlers struct {
 	live  func(cluster string) []api.LiveStatus
 }
 
+func (h handlers) liveStatus(cluster string) []api.LiveStatus {
+	if h.live == nil {
+		return nil
+	}
+	return h.live(cluster)
+}
+
 // describe returns the current series in r, with the recovery windows that the cluster's status shows.
 func (h handlers) describe(state *raftstore.State, c *model.Cluster, r model.ClusterRepository) api.RepositoryBackups {
-	var live []api.LiveStatus
-	if h.live != nil {
-		live = h.live(c.Name)
-	}
+	live := h.liveStatus(c.Name)
 	l, _ := state.Leadership(c.Name)
 	return api.RepositoryBackups{
 		BackupState: r.State,
