@@ -9,6 +9,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/features/adoption/plain"
 	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/node/successor"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -35,7 +36,8 @@ func (h handlers) release(w http.ResponseWriter, r *http.Request, request api.Re
 	}
 
 	l, _ := view.State.Leadership(name)
-	plan := planRelease(c, &l, slices.Collect(view.State.Instances(name)), h.LiveStatus(name), request.Plain)
+	instances := slices.Collect(view.State.Instances(name))
+	plan := planRelease(c, &l, instances, h.LiveStatus(name), request.Plain)
 	if plan.Scope == "" && len(plan.Refusals) == 0 {
 		refusals, warnings := plain.Describe(view.State, c)
 		plan.Refusals = refusals
@@ -43,6 +45,12 @@ func (h handlers) release(w http.ResponseWriter, r *http.Request, request api.Re
 	}
 	if err := view.State.Admit(model.Operation{Cluster: name, Kind: model.OpRelease}); err != nil {
 		plan.Refusals = append(plan.Refusals, model.Message(err))
+	}
+	if len(plan.Refusals) == 0 { // the next owner starts the same data with the same programs
+		primary := successor.Successor{Instance: l.PrimaryAmong(instances)}
+		if err := successor.Confirm(ctx, h.Peers, view.State, primary); err != nil {
+			plan.Refusals = append(plan.Refusals, model.Message(err))
+		}
 	}
 	if request.DryRun {
 		return server.WriteJSON(w, view.Meta, plan)

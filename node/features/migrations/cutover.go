@@ -14,6 +14,7 @@ import (
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/node/service"
+	"github.com/pgctl/pgctl/node/successor"
 	"github.com/pgctl/pgctl/postgres/logical"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -78,6 +79,9 @@ func (t *task) attempt(ctx context.Context) error {
 	}
 
 	t.checkpoint(ctx)
+	if err := t.confirmSuccessor(ctx, t.Node.Peers, t.Store.State()); err != nil {
+		return unlessInterrupted(err)
+	}
 	if err := cutover.CatchUp(ctx); err != nil || ctx.Err() != nil {
 		return unlessInterrupted(err)
 	}
@@ -102,6 +106,15 @@ func (t *task) attempt(ctx context.Context) error {
 			t.describe(t.publisher), t.describe(t.subscriber), m.Cutover.Result),
 		raftstore.CompleteCutover{Cluster: t.cluster.Name, Migration: m, FollowerEpoch: t.subscriber.leadership.Epoch})
 	return err
+}
+
+// confirmSuccessor asks the host of the subscriber's primary, which an upgrade restarts on the cluster's port. The
+// source of an import has no host to ask.
+func (v *view) confirmSuccessor(ctx context.Context, peers successor.Peers, state *raftstore.State) error {
+	if v.subscriber.cluster == nil {
+		return nil
+	}
+	return successor.Confirm(ctx, peers, state, successor.Successor{Instance: v.subscriber.primary()})
 }
 
 // prepare does what it can while clients still write. reverse is the number of the link in the other direction.

@@ -30,7 +30,7 @@ func New(env feature.Env, login func(context.Context, *model.Cluster) (source.Lo
 	}
 
 	return feature.Feature{
-		Routes:          Handlers{Store: env.Store, LiveStatus: env.LiveStatus}.Routes(),
+		Routes:          Handlers{Store: env.Store, Peers: env.Peers, LiveStatus: env.LiveStatus}.Routes(),
 		Methods:         map[string]peer.Method{methodPreview: peer.Handle(peer.ServersOnly, worker.servePreview)},
 		HostControllers: []service.Controller{worker.Controller()},
 		Planner:         feature.Planner{Prepare: []feature.Step{prepare}, Verify: []feature.Step{previewUpgrade(env.Peers)}},

@@ -9,6 +9,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/operations"
+	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -16,6 +17,7 @@ import (
 // Handlers serves the requests about migrations.
 type Handlers struct {
 	Store      server.Store
+	Peers      *peer.Client
 	LiveStatus LiveStatus
 }
 
@@ -62,6 +64,11 @@ func (h Handlers) Control(w http.ResponseWriter, r *http.Request, request api.Mi
 	plan, err := v.plan(request)
 	if err != nil {
 		return err
+	}
+	if v.migration.CutsOver() {
+		if err := v.confirmSuccessor(ctx, h.Peers, state); err != nil {
+			return err
+		}
 	}
 	plan.Index = state.Index()
 	plan.Revision = v.cluster.Revision

@@ -2,6 +2,7 @@ package upgrades
 
 import (
 	"context"
+	"errors"
 	"reflect"
 	"slices"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/service"
+	"github.com/pgctl/pgctl/node/successor"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -78,6 +80,9 @@ func (c *Controller) advance(ctx context.Context, v *view, op model.Operation) (
 	u := v.cluster.Status.Upgrade
 	c.probe(ctx, v)
 	m := decide(v)
+	if m.beginsOutage(v) {
+		m = c.confirmed(ctx, v, m)
+	}
 	if m.release || !reflect.DeepEqual(m.next, *u) {
 		err = c.commit(ctx, v, m)
 	} else if op.Active() {
@@ -99,6 +104,29 @@ func (c *Controller) advance(ctx context.Context, v *view, op model.Operation) (
 		return waitingPollInterval, err
 	}
 	return pollInterval, err
+}
+
+func (m *move) beginsOutage(v *view) bool {
+	return m.next.In(model.UpgradeStopping) && !v.cluster.Status.Upgrade.Exclusive()
+}
+
+// confirmed returns stop if the primary's host can run the new version, and start the old one again, as pg_upgrade and
+// a rollback do. Otherwise it returns a move that waits for that host, or gives up the upgrade.
+func (c *Controller) confirmed(ctx context.Context, v *view, stop move) move {
+	primary := v.member(stop.next.Instance).Instance
+	err := successor.Confirm(ctx, c.Peers, c.Store.State(),
+		successor.Successor{Instance: primary}, successor.Successor{Instance: primary, NewVersion: stop.next.To})
+	if err == nil {
+		return stop
+	}
+
+	m := move{next: *v.cluster.Status.Upgrade}
+	if errors.Is(err, successor.ErrNoAnswer) {
+		m.await("for host " + primary.Host + " to answer")
+	} else {
+		m.fail(model.Message(err))
+	}
+	return m
 }
 
 // view collects what the Raft leader knows. A host that it has never heard counts as silent for the whole step.
@@ -179,7 +207,7 @@ func (c *Controller) commit(ctx context.Context, v *view, m move) error {
 	for _, i := range v.members {
 		instances = append(instances, i.Instance)
 	}
-	if m.next.In(model.UpgradeStopping) && !v.cluster.Status.Upgrade.Exclusive() {
+	if m.beginsOutage(v) {
 		if err := c.Node.PrepareOutage(ctx, v.cluster, instances, v.leadership); err != nil {
 			return err
 		}
@@ -207,7 +235,7 @@ func commands(v *view, m move, newIncarnation func() model.Incarnation) []raftst
 	}
 
 	all := []raftstore.Command{set}
-	if m.next.In(model.UpgradeStopping) && !v.cluster.Status.Upgrade.Exclusive() {
+	if m.beginsOutage(v) {
 		all = append(all, v.admission)
 	}
 	if len(m.discard) > 0 {

@@ -29,10 +29,10 @@ func New(env feature.Env, allRules func() []health.Rules) feature.Feature {
 		LiveStatus:  env.LiveStatus,
 		HealthRules: allRules,
 	}
-	online := migrations.Handlers{Store: env.Store, LiveStatus: env.LiveStatus}
+	online := migrations.Handlers{Store: env.Store, Peers: env.Peers, LiveStatus: env.LiveStatus}
 
 	return feature.Feature{
-		Routes:            routes(env.Store, online.Control),
+		Routes:            routes(env.Store, env.Peers, online.Control),
 		Methods:           map[string]peer.Method{MethodProbe: peer.Handle(peer.ServersOnly, agent.ServeProbe)},
 		HostControllers:   []service.Controller{agent.Controller()},
 		LeaderControllers: []service.Controller{upgrader.Controller()},

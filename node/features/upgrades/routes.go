@@ -9,16 +9,18 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/operations"
+	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/node/successor"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
 // routes returns the route with which an operator retries or rolls back an upgrade, or discards what it has kept.
 // It passes the requests about an online upgrade on.
-func routes(store server.Store, online MigrationHandler) []server.Route {
+func routes(store server.Store, peers *peer.Client, online MigrationHandler) []server.Route {
 	return []server.Route{{
 		Method: "POST", Path: "/clusters/{name}/upgrade", Role: model.Operator, Scope: server.ScopeCluster,
-		Handler: server.WithBody(handlers{store, online}.control),
+		Handler: server.WithBody(handlers{store, peers, online}.control),
 		Doc: server.Doc{
 			ID: "controlUpgrade", Summary: "Retry or roll back a major version upgrade, or discard the data that it has kept",
 			Request: api.UpgradeRequest{}, Response: api.UpgradePlan{},
@@ -35,6 +37,7 @@ var migrationActions = map[api.UpgradeAction]api.MigrationAction{
 
 type handlers struct {
 	store  server.Store
+	peers  *peer.Client
 	online MigrationHandler
 }
 
@@ -62,6 +65,11 @@ func (h handlers) control(w http.ResponseWriter, r *http.Request, request api.Up
 	command, plan, err := planRequest(state, &c, request)
 	if err != nil {
 		return err
+	}
+	if set, returns := command.(raftstore.SetRestore); returns && !set.Restore.Stopping {
+		if err := successor.ConfirmReturn(r.Context(), h.peers, state, &c, true); err != nil {
+			return err
+		}
 	}
 	plan.Index = state.Index()
 	plan.Revision = c.Revision
