@@ -34,6 +34,8 @@ type controller struct {
 	background   sync.WaitGroup
 	drained      sync.Map // the PoolerPause that is in effect, if the disruption may begin
 
+	restartChecks sync.Map // the last restartCheck of a primary, by instance name
+
 	mu   sync.Mutex
 	busy map[string]bool // keys of running background work; see runAsync
 }

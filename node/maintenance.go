@@ -120,6 +120,9 @@ func (n *Node) requestRestart(ctx context.Context, m MaintenanceRequest) error {
 	if len(put) == 0 {
 		return model.Errorf(model.CodeConflict, "no instance of cluster %s has a pending restart", m.Cluster)
 	}
+	if err := n.checkRestartRequest(ctx, m.Cluster, put); err != nil {
+		return err
+	}
 
 	err := n.Proposer.SetInstances(ctx, m.Cluster, put, nil, []model.Event{{
 		Severity: model.SeverityInfo,

@@ -91,6 +91,7 @@ func (c *controller) reviewRollout(
 		Cluster:  cluster,
 		Changes:  plan.causes.Changes(cluster),
 		Obstacle: plan.obstacle(v),
+		Refusal:  plan.refusal,
 		Idle:     now - c.stepTimers[cluster.Name].since,
 		Leaving: slices.ContainsFunc(instances, func(i model.Instance) bool {
 			return i.Incarnation == l.Primary && isMoving(state, i)

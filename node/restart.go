@@ -8,12 +8,14 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/rollout"
+	"github.com/pgctl/pgctl/node/successor"
 )
 
 // restartPlan is what a rolling restart has left to do in a cluster.
 type restartPlan struct {
 	members []rollout.Member // in the order of ha.View.Members
 	causes  model.RestartCauses
+	refusal string // why the primary is not restarted in place; see confirmRestart
 }
 
 func newRestartPlan(cluster *model.Cluster, instances []model.Instance, v ha.View) (plan restartPlan) {
@@ -99,6 +101,12 @@ func (c *controller) advanceRestart(
 ) (retry bool) {
 	l := v.Leadership
 	plan := newRestartPlan(&cluster, instances, v)
+	next := rollout.Decide(plan.members)
+	primary := l.PrimaryAmong(instances)
+	inPlace := rollout.Step{Kind: rollout.Restart, Instance: primary.Name}
+	if check, _ := c.lastRestartCheck(&cluster, primary); next == inPlace && check.err != nil {
+		plan.refusal = model.Message(check.err)
+	}
 	if c.reviewRollout(ctx, state, &cluster, instances, v, plan) {
 		return true
 	}
@@ -106,9 +114,11 @@ func (c *controller) advanceRestart(
 		return false
 	}
 
-	next := rollout.Decide(plan.members)
 	if next.Kind == rollout.Nothing {
 		return false
+	}
+	if plan.refusal != "" && !c.confirmRestart(ctx, state, &cluster, primary) {
+		return true // the rollout has failed, and begins again only when the cause is gone
 	}
 	if base, _ := state.Cluster(model.BaseName(cluster.Name)); base.Status.Migration.CutsOver() {
 		return true // a restart of either side would prolong the cutover, or make it fail
@@ -119,8 +129,64 @@ func (c *controller) advanceRestart(
 	if !admitted {
 		next = rollout.Decide(plan.repairs(v))
 	}
+	if next == inPlace && !c.confirmRestart(ctx, state, &cluster, primary) {
+		return true
+	}
 	c.takeRestartStep(ctx, cluster, instances, l, next)
 	return retry
+}
+
+// restartCheckLife is how long the answer of a primary's host is used. It outlasts the draining of the poolers.
+const restartCheckLife = transactionDrainTimeout + 2*startAfterDrain
+
+// restartCheck is the answer of a primary's host to whether that could start again.
+type restartCheck struct {
+	revision uint64        // the later of the cluster's and the instance's
+	at       time.Duration // node clock
+	err      error
+}
+
+// lastRestartCheck returns false if there is none, or if the cluster or the instance has changed since.
+func (c *controller) lastRestartCheck(cluster *model.Cluster, primary model.Instance) (restartCheck, bool) {
+	stored, _ := c.restartChecks.Load(primary.Name)
+	if check, ok := stored.(restartCheck); ok && check.revision == max(cluster.Revision, primary.Revision) {
+		return check, true
+	}
+	return restartCheck{}, false
+}
+
+// confirmRestart reports whether the host of a primary has just confirmed that it could start again. Without a recent
+// answer it asks in the background, and the caller must ask again in a later round.
+func (c *controller) confirmRestart(
+	ctx context.Context, state State, cluster *model.Cluster, primary model.Instance,
+) bool {
+	if check, ok := c.lastRestartCheck(cluster, primary); ok && c.node.Clock()-check.at < restartCheckLife {
+		return check.err == nil
+	}
+
+	revision := max(cluster.Revision, primary.Revision)
+	if key := "restart check " + cluster.Name; c.isFree(key) {
+		c.runAsync(ctx, successor.Timeout, key, func(ctx context.Context) error {
+			err := successor.Confirm(ctx, c.node.Peers, state, successor.Successor{Instance: primary})
+			c.restartChecks.Store(primary.Name, restartCheck{revision: revision, at: c.node.Clock(), err: err})
+			return nil
+		})
+	}
+	return false
+}
+
+// checkRestartRequest refuses early what confirmRestart would hold up. marked are the instances that are to restart.
+func (n *Node) checkRestartRequest(ctx context.Context, cluster string, marked []model.Instance) error {
+	state := n.Store.State()
+	c, _ := state.Cluster(cluster)
+	l, _ := state.Leadership(cluster)
+	primary := l.PrimaryAmong(marked)
+	inPlace := primary.PendingRestart == model.RestartInPlace ||
+		(primary.PendingRestart == model.RestartRolling && c.Spec.Instances == 1)
+	if !inPlace || !n.Observer.Reports()[primary.Name].Report.Open {
+		return nil
+	}
+	return successor.Confirm(ctx, n.Peers, state, successor.Successor{Instance: primary})
 }
 
 // standbyLimits are the parameters that must be at least as high on a standby as on its primary. Otherwise PostgreSQL

@@ -149,16 +149,18 @@ func TestRolloutStopsAtFirstFailure(t *testing.T) {
 	t.Cleanup(func() { mustRun(t, "system", "setting", "set", "workers", "8") })
 	apply(t, all("shared_buffers: 16MB, max_connections: 30"))
 
-	// PostgreSQL refuses this combination only when it starts.
+	// PostgreSQL refuses this combination only when it starts, which each host tries before it stops its primary.
 	out := mustFail(t, all("shared_buffers: 16MB, max_connections: 30, superuser_reserved_connections: 35"),
 		"apply", "-f", "-", "--yes")
 	if !strings.Contains(out, "is held because the same change failed in cluster wave-") {
 		t.Errorf("apply does not report the held clusters:\n%s", out)
 	}
+	var waiting []string
 	awaitFailure := func(held int) (failed string) {
 		t.Helper()
 		eventually(t, fmt.Sprint("one cluster has failed and holds back ", held), func() (bool, string) {
-			var failures, waiting []string
+			var failures []string
+			waiting = nil
 			for _, c := range getJSON[[]api.ClusterStatus](t, "operation", "list", "--planned") {
 				switch m := c.Maintenance; {
 				case !slices.Contains(names, c.Name):
@@ -178,7 +180,8 @@ func TestRolloutStopsAtFirstFailure(t *testing.T) {
 	waitForOutput(t, []string{"events", "--audit"}, `{"action":"continue"}`)
 
 	// The held cluster comes first, so that it is corrected before the failure is.
-	slices.SortFunc(names, func(a, b string) int { return int(restartsOf(t, a)) - int(restartsOf(t, b)) })
+	held := slices.Index(names, waiting[0])
+	names[0], names[held] = names[held], names[0]
 	since := getJSON[api.StatusResponse](t, "status", names[0]).Index
 	apply(t, all("shared_buffers: 20MB, max_connections: 30"))
 	var order string

@@ -22,6 +22,7 @@ type Progress struct {
 	Leaving  bool          // the primary has yet to leave its host
 	Obstacle string        // why the restart is not finished; empty if it is
 	Error    string        // with which an instance keeps failing
+	Refusal  string        // why the primary, which is next, could not start again
 	Idle     time.Duration // since the rollout began or took its last step
 }
 
@@ -38,7 +39,7 @@ func Begin(r model.Rollout, c *model.Cluster, changes []string, now time.Time) m
 
 // Review returns the next state of a stored rollout, and whether it differs from r. A failure is recorded as early as
 // possible, to hold back other clusters, but the rollout keeps running until the cluster is consistent again or a step
-// times out. After a timeout, the remaining steps wait for a window again.
+// times out or is refused. After that, the remaining steps wait for a window again.
 func Review(r model.Rollout, p Progress) (next model.Rollout, changed bool) {
 	next = r
 	c := p.Cluster
@@ -57,6 +58,10 @@ func Review(r model.Rollout, p Progress) (next model.Rollout, changed bool) {
 			next.Failure = ""
 		}
 	case !r.Running:
+	case p.Refusal != "":
+		next.Running = false
+		next.Now = false
+		next.Failure = p.Refusal
 	case p.Idle >= stepTimeout:
 		next.Running = false
 		next.Now = false
