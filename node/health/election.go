@@ -328,12 +328,30 @@ func (h *Check) recoveryHint(refs []api.InstanceRef) string {
 	if len(hosts) == 0 {
 		text = "the required instances no longer exist"
 	}
+	wayBack := h.wayBack(hosts)
 	if len(h.Instances) == 1 && h.Cluster.HasBackups() {
-		return fmt.Sprintf("%s; if it is permanently lost: pgctl restore %s --to-time TIME --old-primary-is-dead",
-			text, h.Cluster.Name)
+		return fmt.Sprintf("%s; if it is permanently lost: pgctl restore %s --to-time TIME --old-primary-is-dead%s",
+			text, h.Cluster.Name, wayBack)
 	}
-	return fmt.Sprintf("%s; if they are permanently lost: pgctl failover %s --to %s --allow-data-loss",
-		text, h.Cluster.Name, h.mostAdvanced())
+	return fmt.Sprintf("%s; if they are permanently lost: pgctl failover %s --to %s --allow-data-loss%s",
+		text, h.Cluster.Name, h.mostAdvanced(), wayBack)
+}
+
+// wayBack offers the data that the last restore or its undoing has set aside, unless its primary is on a lost host too.
+func (h *Check) wayBack(lost []string) string {
+	c := h.Cluster
+	if len(c.Status.Replaced) == 0 {
+		return ""
+	}
+
+	g := c.Status.Replaced[len(c.Status.Replaced)-1]
+	primary := g.Leadership.PrimaryAmong(g.Instances)
+	isUsable := primary.Host != "" && c.VersionOf(g) == c.Spec.Version && !c.WasDiscarded(primary.Incarnation)
+	if !isUsable || slices.Contains(lost, primary.Host) {
+		return ""
+	}
+	return fmt.Sprintf("; to return to the data that was serving on %s until %s, without any later commit: "+
+		"pgctl restore %s --revert --again --old-primary-is-dead", primary.Host, g.Until.Format(time.RFC3339), c.Name)
 }
 
 // mostAdvanced returns the name of the available instance with the highest WAL position, or the placeholder
