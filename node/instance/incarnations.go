@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/pgctl/pgctl/model"
@@ -54,7 +55,8 @@ func retireOtherIncarnations(e env, cluster *model.Cluster, leadership func(stri
 		l, _ := leadership(e.self.Cluster) // a new cluster has none; the zero value matches no system identifier
 		reason := reasonToKeep(local, l)
 		replaced := cluster.WasReplaced(incarnation)
-		if known && !replaced && reason != "" && (local.SystemID == l.SystemID || isRunning(other.Dir())) {
+		accountedFor := replaced || leftReplacedData(cluster, local)
+		if known && !accountedFor && reason != "" && (local.SystemID == l.SystemID || isRunning(other.Dir())) {
 			return model.Errorf(model.CodeRefused, "cannot replace incarnation %s of %s with incarnation %s: %s",
 				incarnation, e.self.Name, e.self.Incarnation, reason)
 		}
@@ -148,6 +150,14 @@ func createdByPgctl(pg *control.Instance) bool {
 		}
 	}
 	return false
+}
+
+// leftReplacedData reports whether an incarnation was removed from data that has since been replaced, as by a move
+// before a revert. Its epoch is then later than the store's, although the store has lost nothing.
+func leftReplacedData(cluster *model.Cluster, local ha.Local) bool {
+	return slices.ContainsFunc(cluster.Status.Replaced, func(g model.Generation) bool {
+		return g.Leadership.SystemID == local.SystemID && reasonToKeep(local, g.Leadership) == ""
+	})
 }
 
 // reasonToKeep returns why an incarnation may hold data that the store does not know of, or "".
