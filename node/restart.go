@@ -166,10 +166,9 @@ func (c *controller) confirmRestart(
 
 	revision := max(cluster.Revision, primary.Revision)
 	if key := "restart check " + cluster.Name; c.isFree(key) {
-		c.runAsync(ctx, successor.Timeout, key, func(ctx context.Context) error {
+		c.inquire(ctx, successor.Timeout, key, func(ctx context.Context) {
 			err := successor.Confirm(ctx, c.node.Peers, state, successor.Successor{Instance: primary})
 			c.restartChecks.Store(primary.Name, restartCheck{revision: revision, at: c.node.Clock(), err: err})
-			return nil
 		})
 	}
 	return false
