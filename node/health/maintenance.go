@@ -102,3 +102,8 @@ func maintenanceSummary(s *api.MaintenanceStatus) string {
 		return "nothing is pending; the window is closed (" + windows + " UTC)"
 	}
 }
+
+// hasStalled reports whether r has failed and stopped since the last change of c.
+func hasStalled(r model.Rollout, c *model.Cluster) bool {
+	return r.Failure != "" && !r.Running && r.Revision > c.Revision
+}

@@ -219,6 +219,11 @@ func (h *Check) pendingChange(i *model.Instance) (api.Problem, bool) {
 			p.Hint = "the instance restarts when automatic failover is resumed"
 			p.NeedsOperator = live.AppliedRevision >= h.Cluster.Revision
 		}
+		if r := h.Maintenance.Rollout(i.Cluster, model.WorkRestart); hasStalled(r, h.Cluster) {
+			p.Reason += "; " + r.Failure
+			p.Hint = "correct the manifest, or remove the cause"
+			p.NeedsOperator = true
+		}
 		p.Deferred = (l.Paused || h.restartIsScheduled()) && live.AppliedRevision >= h.Cluster.Revision
 		return p, true
 	case reachable && live.SpecError != "" && live.SpecErrorRevision >= h.Cluster.Revision:
