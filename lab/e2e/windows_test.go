@@ -155,12 +155,10 @@ func TestRolloutStopsAtFirstFailure(t *testing.T) {
 	if !strings.Contains(out, "is held because the same change failed in cluster wave-") {
 		t.Errorf("apply does not report the held clusters:\n%s", out)
 	}
-	var waiting []string
-	awaitFailure := func(held int) (failed string) {
+	awaitFailure := func(except string) (failed string) {
 		t.Helper()
-		eventually(t, fmt.Sprint("one cluster has failed and holds back ", held), func() (bool, string) {
-			var failures []string
-			waiting = nil
+		eventually(t, "one cluster has failed and holds back the others", func() (bool, string) {
+			var failures, waiting []string
 			for _, c := range getJSON[[]api.ClusterStatus](t, "operation", "list", "--planned") {
 				switch m := c.Maintenance; {
 				case !slices.Contains(names, c.Name):
@@ -171,17 +169,17 @@ func TestRolloutStopsAtFirstFailure(t *testing.T) {
 					waiting = append(waiting, c.Name)
 				}
 			}
-			return len(failures) == 1 && len(waiting) == held, fmt.Sprint(failures, waiting)
+			return len(failures) == 1 && failed != except && len(waiting) == 2, fmt.Sprint(failures, waiting)
 		})
 		return failed
 	}
-	mustChange(t, "operation", "continue", awaitFailure(2))
-	awaitFailure(1)
+	first := awaitFailure("")
+	mustChange(t, "operation", "continue", first)
+	second := awaitFailure(first)
 	waitForOutput(t, []string{"events", "--audit"}, `{"action":"continue"}`)
 
-	// The held cluster comes first, so that it is corrected before the failure is.
-	held := slices.Index(names, waiting[0])
-	names[0], names[held] = names[held], names[0]
+	// The held clusters come first, so that they are corrected before the failure is.
+	names = append(slices.DeleteFunc(names, func(name string) bool { return name == second }), second)
 	since := getJSON[api.StatusResponse](t, "status", names[0]).Index
 	apply(t, all("shared_buffers: 20MB, max_connections: 30"))
 	var order string
