@@ -210,7 +210,8 @@ func followProblem(t *testing.T, cluster string) {
 	status, _ := runCLI("", "status", cluster, "-o", "json") // its exit status tells the health
 	wantOutput(t, status, `"code": "`+code+`"`)
 	metrics := requestWithToken(t, raftLeader(t), createToken(t, "scraper", "--team", "acme"), "GET", "/metrics")
-	wantOutput(t, metrics, fmt.Sprintf(`pgctl_cluster_problems{cluster=%q,code=%q,team="acme"} 1`, cluster, code))
+	series := `pgctl_cluster_problems{cluster=%q,code=%q,severity="warning",team="acme"} 1`
+	wantOutput(t, metrics, fmt.Sprintf(series, cluster, code))
 
 	mustRun(t, "cluster", "resume", cluster)
 }
