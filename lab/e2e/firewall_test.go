@@ -44,7 +44,7 @@ func TestFirewall(t *testing.T) {
 	mustRun(t, "switchover", "wall", "--yes")
 	waitForWrites(t, w)
 	waitForOutput(t, status, "the port of "+first+" is unreachable")
-	waitForOutput(t, []string{"doctor"}, "cannot connect to the port")
+	waitForOutput(t, []string{"doctor"}, "standby-port-unreachable")
 	lift()
 	waitHealthy(t, "wall", 2)
 

@@ -3,6 +3,7 @@ package e2e
 import (
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -16,7 +17,7 @@ import (
 type plannedStop struct {
 	cluster string
 	prepare func(s *backupStory) plannedScene
-	// The output for each kind of target. An operation that only waits for its target need not say anything.
+	// Patterns of the output for each kind of target. An operation that only waits for its target need not say anything.
 	ifUnready, ifDead string
 }
 
@@ -29,7 +30,7 @@ type plannedScene struct {
 }
 
 const (
-	wrongMode = "has mode 0777"
+	wrongMode = "has mode 0777|could not start again" // the latter if the regular trial has come first
 	noAnswer  = "the host does not answer"
 	patience  = "--timeout=8s"
 )
@@ -109,7 +110,9 @@ func (op plannedStop) check(t *testing.T, cluster string, fault func(*backupStor
 	defer fault(s, scene)()
 	out := mustFail(t, scene.input, scene.command...)
 	t.Log(out)
-	wantOutput(t, out, want)
+	if !regexp.MustCompile(want).MatchString(out) {
+		t.Errorf("the output does not match %q", want)
+	}
 
 	waitForWrites(t, w)
 	if now := s.query(target, "pg_postmaster_start_time()"); now != started {
