@@ -173,6 +173,9 @@ type TimelineRecord struct {
 	// DataLossAccepted is set after a failover with --allow-data-loss. Instances that may hold later commits keep their
 	// data instead of being rewound.
 	DataLossAccepted bool `json:"dataLossAccepted,omitempty"`
+	// Verified is set on the record of a store restore if the primary was confirmed without an operator, so that nobody
+	// has accepted a loss.
+	Verified bool `json:"verified,omitempty"`
 	// UnsafeCommits is set if the former primary last reported a setting that lowers synchronous_commit. The store copies
 	// it from the cluster's status.
 	UnsafeCommits bool `json:"unsafeCommits,omitempty"`

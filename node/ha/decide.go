@@ -184,13 +184,13 @@ func decideUnknown(v View) Decision {
 	}
 	for i := range v.Members {
 		if m := &v.Members[i]; provesNewerRule(&v, m) {
-			return commit(v, electionAfterRestore(v, m), model.SeverityInfo, model.EventPrimaryVerified, m.Incarnation,
+			return commit(v, verifiedAfterRestore(v, m), model.SeverityInfo, model.EventPrimaryVerified, m.Incarnation,
 				"standbys confirmed that %s is the primary in epoch %d, ahead of the restored store; resuming",
 				m.Instance, m.Report.HighestEpoch)
 		}
 	}
 	if m := currentSuperset(&v); m != nil {
-		return commit(v, electionAfterRestore(v, m), model.SeverityInfo, model.EventPrimaryVerified, m.Incarnation,
+		return commit(v, verifiedAfterRestore(v, m), model.SeverityInfo, model.EventPrimaryVerified, m.Incarnation,
 			"%s has kept running and has the WAL of all other instances; continuing from it", m.Instance)
 	}
 

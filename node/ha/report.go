@@ -281,24 +281,30 @@ func lockedOutForGood(v *InstanceView, obs *Observation) bool {
 // reasonNotToRewind returns why a diverged instance must be copied anew, so that its data directory is kept, or "".
 func reasonNotToRewind(v *InstanceView) string {
 	const keeping = "; keeping it instead of rewinding"
+	afterRestore := func(r model.TimelineRecord) bool { return restoreLeftBehind(r, v.Postgres.Timeline) }
 	switch {
 	case dataLossAccepted(&v.Leadership, v.Postgres.Timeline):
 		return "data directory may hold the only copy of commits lost in a manual failover" + keeping
+	case slices.ContainsFunc(v.Leadership.History, afterRestore):
+		return "data directory may hold commits that the restored store does not know of" + keeping
 	case mayHoldLostCommits(v):
 		return "data directory has WAL that was not compared when all hosts restarted" + keeping
 	}
 	return ""
 }
 
-// dataLossAccepted reports whether a failover with data loss or a store restore may have left acknowledged
-// commits behind on timeline t.
+// dataLossAccepted reports whether an operator's failover, with data loss or after a store restore, may have left
+// acknowledged commits behind on timeline t.
 func dataLossAccepted(l *model.Leadership, t model.Timeline) bool {
 	return slices.ContainsFunc(l.History, func(r model.TimelineRecord) bool {
-		// After a restore nothing is lost on r.Parent, where the primary continued.
-		restored := r.State == model.TimelineForeign && r.Parent != t
 		// Check all earlier timelines, not just the parent, which may stem from an external promotion.
-		return t < r.Timeline && (restored || r.DataLossAccepted)
+		return t < r.Timeline && r.DataLossAccepted || restoreLeftBehind(r, t) && !r.Verified
 	})
+}
+
+// restoreLeftBehind reports whether r records a store restore after which the primary did not continue on timeline t.
+func restoreLeftBehind(r model.TimelineRecord, t model.Timeline) bool {
+	return r.State == model.TimelineForeign && t < r.Timeline && t != r.Parent
 }
 
 // needsRemovedWAL returns the end of the instance's WAL, and whether it cannot stream because the source has

@@ -76,6 +76,13 @@ func electionAfterRestore(v View, to *Member) model.Leadership {
 	return next
 }
 
+// verifiedAfterRestore is [electionAfterRestore] for a member that the others have confirmed.
+func verifiedAfterRestore(v View, to *Member) model.Leadership {
+	next := electionAfterRestore(v, to)
+	next.History[len(next.History)-1].Verified = true
+	return next
+}
+
 // checkRestoreTarget returns an error if it is unsafe to make to the primary after a store restore. The store
 // does not know the current primary. If that is another instance, it would keep acknowledging commits until
 // it learned of the change, and they would be lost.

@@ -6262,6 +6262,7 @@ components:
         mode: {type: string, enum: [quorum, lease], description: '`mode` is the one that the cluster was in.'}
         cleanShutdown: {type: boolean, description: '`cleanShutdown` is set if the former primary had shut down, and the timeline continues all of its WAL.'}
         dataLossAccepted: {type: boolean, description: '`dataLossAccepted` is set after a failover with --allow-data-loss. Instances that may hold later commits keep their data instead of being rewound.'}
+        verified: {type: boolean, description: '`verified` is set on the record of a store restore if the primary was confirmed without an operator, so that nobody has accepted a loss.'}
         unsafeCommits: {type: boolean, description: '`unsafeCommits` is set if the former primary last reported a setting that lowers synchronous_commit. The store copies it from the cluster''s status.'}
         comparison: {$ref: '#/components/schemas/Comparison', description: '`comparison` is set if no quorum of instances had kept running.'}
         afterRevert: {type: boolean, description: '`afterRevert` is set if an instance was known to have gone back in time.'}

@@ -85,7 +85,6 @@ func (w *World) revertHosts(hosts []int) bool {
 
 	blackout := w.intN(3) == 0
 	for h := range w.hosts {
-		x := &w.hosts[h]
 		reverts := slices.Contains(hosts, h)
 		if !reverts && !blackout {
 			continue
@@ -94,18 +93,25 @@ func (w *World) revertHosts(hosts []int) bool {
 		w.powerOff(h)
 		w.after(w.longDuration(), evRepair, h, repairPower, 0)
 		if reverts {
-			x.disk = x.snapshot.disk
-			x.pg = x.snapshot.pg.clone()
-			x.applied = x.snapshot.applied
-			x.untried = false
-			x.raftLog = raftLog{reverted: true, end: x.applied}
-			w.exitPostgres(h, false, true)
-			w.tracef(h, "goes back to %s", x.pg.wal.position(x.pg.wal.end()))
-			w.reverts.hosts[h], w.reverts.unexamined[h] = true, true
+			w.revertHost(h)
 		}
 	}
-	w.reverts.happened = true
 	return true
+}
+
+// revertHost returns a host that is powered off to its snapshot.
+func (w *World) revertHost(h int) {
+	x := &w.hosts[h]
+	x.disk = x.snapshot.disk
+	x.pg = x.snapshot.pg.clone()
+	x.applied = x.snapshot.applied
+	x.untried = false
+	x.raftLog = raftLog{reverted: true, end: x.applied}
+	w.exitPostgres(h, false, true)
+
+	w.tracef(h, "goes back to %s", x.pg.wal.position(x.pg.wal.end()))
+	w.reverts.hosts[h], w.reverts.unexamined[h] = true, true
+	w.reverts.happened = true
 }
 
 // revertedPeer returns another running server with a reverted log that would vote for s, or -1.
