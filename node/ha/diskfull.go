@@ -86,8 +86,12 @@ func ruleChangeStuck(l *model.Leadership, primary *Member) bool {
 // tried only if no other instance is known to have all commits, because the sync rule is empty or stuck in a change.
 func diskFullSwitchover(v View, primary *Member, reason string) Decision {
 	waiting := Decision{Waiting: reason + ", and no standby can take over yet"}
-	roomy := withRoom(v, primary)
-	to := switchoverCandidate(roomy, roomy.member(primary.Incarnation))
+	to := candidateWithRoom(v, primary)
+	if to == nil { // clients cannot write, so an unready standby is better than none
+		v = ignoringReadiness(v)
+		primary = v.member(primary.Incarnation)
+		to = candidateWithRoom(v, primary)
+	}
 	if to == nil {
 		return waiting
 	}
@@ -104,6 +108,11 @@ func diskFullSwitchover(v View, primary *Member, reason string) Decision {
 	}
 	d.Accepted = false // there was no operator request
 	return d
+}
+
+func candidateWithRoom(v View, primary *Member) *Member {
+	roomy := withRoom(v, primary)
+	return switchoverCandidate(roomy, roomy.member(primary.Incarnation))
 }
 
 // diskFullFailoverPending reports whether a primary with a full disk is about to be replaced and so must not

@@ -27,6 +27,16 @@ func (v *View) judgeReadiness() {
 	}
 }
 
+// ignoringReadiness returns a copy of v in which all members are ready.
+func ignoringReadiness(v View) View {
+	v.Members = slices.Clone(v.Members)
+	for i := range v.Members {
+		v.Members[i].Unready = ""
+		v.Members[i].Strands = 0
+	}
+	return v
+}
+
 // obstacleOf returns Member.Unready.
 func (v *View) obstacleOf(m *Member) string {
 	switch r := &m.Report.Readiness; {

@@ -216,10 +216,10 @@ func resume(v View, old *Member) Decision {
 
 // recruitsOf returns the members that take part in the election, as a list and as a set.
 //
-// A member that is not ready, or can neither be promoted nor share its WAL, is left out if the others form a quorum
-// that includes a candidate: its extra WAL then holds no acknowledged commits. The member whose promotion just
-// failed is left out likewise, but is the first to be taken back, since a retry may succeed. Cold recruits do not
-// do without it, since they may have been reverted.
+// A member that can neither be promoted nor share its WAL is left out if the others form a quorum that includes a
+// candidate: its extra WAL then holds no acknowledged commits. So are those that are not ready, and the one whose
+// promotion has just failed; they are taken back in that order. Cold recruits do not do without the latter, since they
+// may have been reverted.
 func recruitsOf(v View) ([]*Member, IncarnationSet) {
 	l := &v.Leadership
 	all, incarnations := promisedMembers(v)
@@ -230,22 +230,36 @@ func recruitsOf(v View) ([]*Member, IncarnationSet) {
 	if l.Mode != model.Quorum || l.Switchover != nil && l.Switchover.Lossy {
 		return all, incarnations
 	}
-	for _, failed := range []model.Incarnation{lastFailedCandidate(l), ""} {
-		var others []*Member
-		eligible, promotable := IncarnationSet{}, false
-		for _, m := range all {
-			wanted := l.Switchover != nil && l.Switchover.To == m.Incarnation
-			if wanted || m.Incarnation != failed && !cannotShareWAL(l, m) && m.Unready == "" {
-				others = append(others, m)
-				eligible[m.Incarnation] = true
-				promotable = promotable || wanted || m.promotionBlocker() == ""
-			}
-		}
-		if promotable && hasElectionQuorum(l, eligible) && (failed == "" || vouched(l, others)) {
-			return others, eligible
+
+	failed := lastFailedCandidate(l)
+	for _, without := range []omission{{failed: failed, unready: true}, {failed: failed}, {}} {
+		if recruits, set, enough := without.apply(l, all); enough {
+			return recruits, set
 		}
 	}
 	return all, incarnations
+}
+
+// omission names the members that an election tries to do without, besides those that cannot share their WAL.
+type omission struct {
+	failed  model.Incarnation
+	unready bool
+}
+
+// apply returns the remaining members, and whether they can elect one of themselves.
+func (o omission) apply(l *model.Leadership, all []*Member) (recruits []*Member, set IncarnationSet, enough bool) {
+	set = IncarnationSet{}
+	promotable := false
+	for _, m := range all {
+		wanted := l.Switchover != nil && l.Switchover.To == m.Incarnation
+		omitted := m.Incarnation == o.failed || cannotShareWAL(l, m) || o.unready && m.Unready != ""
+		if wanted || !omitted {
+			recruits = append(recruits, m)
+			set[m.Incarnation] = true
+			promotable = promotable || wanted || m.promotionBlocker() == ""
+		}
+	}
+	return recruits, set, promotable && hasElectionQuorum(l, set) && (o.failed == "" || vouched(l, recruits))
 }
 
 // cannotShareWAL reports whether other recruits may be unable to obtain m's WAL: its disk is full, its port is blocked,

@@ -147,3 +147,32 @@ func TestOnlyCandidateIsPromotedThoughUnready(t *testing.T) {
 		w.expectWritesOn(t, 10*time.Second, 1)
 	})
 }
+
+func TestUnreadyStandbyReplacesPrimaryWithFullDisk(t *testing.T) {
+	unready := func(o *Options) {
+		o.Instances = 2
+		o.Acks = 0 // only a switchover is safe
+		o.Readiness[1] = cannotStart
+	}
+	withManyTimings(t, unready, func(t *testing.T, w *World) {
+		w.hosts[0].fullUntil = w.now + time.Hour
+		w.Run(w.now + time.Minute)
+		if crashed := w.hosts[0].pg.state == ha.Down; !crashed { // only a running primary can hand over its WAL
+			w.expectWritesOn(t, time.Second, 1)
+		}
+	})
+}
+
+func TestUnreadyStandbyIsPromotedAfterTheReadyOneHasFailed(t *testing.T) {
+	unready := func(o *Options) {
+		o.Acks = 2 // either standby is a quorum
+		o.Readiness[2] = cannotStart
+	}
+	withManyTimings(t, unready, func(t *testing.T, w *World) {
+		const ready = 1
+		w.Permanent = StuckPromotion
+		w.broken = ready + 1
+		w.powerOff(0)
+		w.expectWritesOn(t, time.Minute, 2)
+	})
+}
