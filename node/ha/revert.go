@@ -132,7 +132,10 @@ func (v *View) hadWAL(m *Member) model.Position {
 	}
 
 	isPrimary := m.Incarnation == l.Rule.Primary
-	if isPrimary || l.Rule.HasStandby(m.Incarnation) && ElectionRule(l).Acks > 0 {
+	restored := slices.ContainsFunc(l.History, func(r model.TimelineRecord) bool { // its rule may be of an older timeline
+		return r.State == model.TimelineForeign && r.Timeline > steady.Timeline
+	})
+	if isPrimary || l.Rule.HasStandby(m.Incarnation) && ElectionRule(l).Acks > 0 && !restored {
 		had = later(had, model.Position{Timeline: steady.Timeline, LSN: steady.Switch})
 	}
 	if !isPrimary {
