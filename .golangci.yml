@@ -145,7 +145,7 @@ linters:
           allow: [$gostd, github.com/pgctl/pgctl/model, github.com/pgctl/pgctl/postgres/hba$]
         pure-health:
           files: ["${base-path}/node/health/*.go", "!$test"]
-          allow: [$gostd, github.com/pgctl/pgctl/api$, github.com/pgctl/pgctl/model]
+          allow: [$gostd, github.com/pgctl/pgctl/api$, github.com/pgctl/pgctl/model, github.com/pgctl/pgctl/node/ha$]
         failover-core: # imports no feature
           files: ["${base-path}/node/*.go", "!$test"]
           allow:

@@ -310,8 +310,8 @@ func (c *controller) runAsync(ctx context.Context, limit time.Duration, key stri
 	})
 }
 
-// inquire is runAsync for work that only asks other hosts. It is canceled when Raft leadership is lost, so that it cannot
-// delay this server's next controller.
+// inquire is runAsync for work that only asks other hosts. It is canceled when Raft leadership is lost, so that it
+// cannot delay this server's next controller.
 func (c *controller) inquire(ctx context.Context, limit time.Duration, key string, ask func(context.Context)) {
 	c.runAsync(ctx, limit, key, func(ctx context.Context) error {
 		ctx, cancel := context.WithCancel(ctx)

@@ -21,11 +21,12 @@ type Waits [len(waitTypes)]int64
 
 // WaitsOf returns samples that all have one wait_event_type, which is empty for those that do not wait.
 func WaitsOf(waitType string, samples int64) (w Waits) {
-	n := slices.Index(waitTypes[:], cmp.Or(waitType, CPU))
-	if n < 0 {
-		n = len(waitTypes) - 1
+	for n, name := range waitTypes {
+		if name == cmp.Or(waitType, CPU) || name == pgview.Other {
+			w[n] = samples
+			break
+		}
 	}
-	w[n] = samples
 	return w
 }
 

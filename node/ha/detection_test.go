@@ -11,7 +11,8 @@ import (
 	"github.com/pgctl/pgctl/node/ha"
 )
 
-// No election starts while a probe sees progress, unless the primary itself reports a failure or a suspended postmaster.
+// No election starts while a probe sees progress, unless the primary itself reports a failure or a suspended
+// postmaster.
 func TestProgressVetoes(t *testing.T) {
 	proptest.Check(t, func(t *rapid.T) {
 		age := func(what string) time.Duration {

@@ -7,9 +7,9 @@ import (
 )
 
 // When all synchronous standbys stall at once, either each of them has failed, or the primary's link carries no WAL.
-// Heartbeats and handshakes cannot tell, because they are small. So other hosts fetch some data from the primary's host,
-// and the same amount from each other. That takes a fraction of the StallTimeout after which the sync rule is lowered,
-// so it delays nothing. Afterwards no failover would be safe.
+// Heartbeats and handshakes cannot tell, because they are small. So other hosts fetch some data from the primary's
+// host, and the same amount from each other. That takes a fraction of the StallTimeout after which the sync rule is
+// lowered, so it delays nothing. Afterwards no failover would be safe.
 
 const (
 	// TransferTimeout bounds a test transfer.

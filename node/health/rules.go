@@ -56,8 +56,8 @@ type Rules struct {
 type Checks map[Stage]func(*Check)
 
 // Stage decides for which clusters a check runs, and where its problems are listed. Problems are ordered by level,
-// then by api.Problem.RootCause, then by stage, then by feature. The first is the summary of the cluster, unless it is an
-// api.LevelWarning.
+// then by api.Problem.RootCause, then by stage, then by feature. The first is the summary of the cluster, unless it is
+// an api.LevelWarning.
 type Stage int
 
 // The stages, in order. Those up to StageClients are for clusters that should be running. Leadership is not nil from

@@ -2,6 +2,7 @@ package control
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -34,8 +35,8 @@ func (h *Handle) TryStart(ctx context.Context) error {
 		return err
 	}
 
-	dir, err := os.MkdirTemp(h.Dir(), "start-check-")
-	if err != nil {
+	dir := filepath.Join(h.Dir(), "start-check-"+rand.Text())
+	if err := userfs.Own.Mkdir(dir); err != nil {
 		return err
 	}
 	defer func() { _ = userfs.Own.RemoveAll(dir) }() // otherwise it goes with the instance

@@ -125,8 +125,8 @@ func (f Files) CanReflink(dir string) bool {
 	return f.do("reflink", dir, func() error { return f.pinDir(dir, tryReflink) }) == nil
 }
 
-// MayCreateIn fails if the user may not create a file in dir, or if that does not exist. It leaves nothing behind. A lack
-// of space is no error, nor is a file system that cannot tell.
+// MayCreateIn fails if the user may not create a file in dir, or if that does not exist. It leaves nothing behind. A
+// lack of space is no error, nor is a file system that cannot tell.
 func (f Files) MayCreateIn(dir string) error {
 	return f.do("create a file in", dir, func() error { return f.pinDir(dir, tryCreate) })
 }
