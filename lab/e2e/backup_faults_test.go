@@ -300,6 +300,7 @@ func TestRestoreWaitsForUnreachablePrimary(t *testing.T) {
 	mustRun(t, "restore", s.name, "--confirm", s.name, "--old-primary-is-dead", "--timeout=100s")
 	waitForResult(t, dsn(t, s.name), countNumbers, "100 up to 100")
 	mustRun(t, "dev", "start", host)
+	waitForHosts(t)
 	s.mustRestoreInPlace("--revert")
 	waitForResult(t, target, countNumbers, "110 up to 110")
 	purgeCluster(t, s.name)

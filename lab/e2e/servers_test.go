@@ -62,7 +62,7 @@ func TestServerLossAndRecovery(t *testing.T) {
 	killHost(t, "dev-4")
 	eventually(t, "status reports the loss of quorum", func() (bool, string) {
 		out, err := runCLI("", "status")
-		return err != nil && strings.Contains(out, "1 of 3 are reachable"), out
+		return err != nil && strings.Contains(out, "1 of 3 servers are reachable"), out
 	})
 	out = mustFail(t, "", "system", "raft", "recover", "dev-1", "--yes")
 	if !strings.Contains(out, "permanently remove dev-3, dev-4") {
