@@ -15,7 +15,7 @@ import (
 type restartPlan struct {
 	members []rollout.Member // in the order of ha.View.Members
 	causes  model.RestartCauses
-	refusal string // why the primary is not restarted in place; see confirmRestart
+	refusal string // why the next instance is not restarted; see confirmRestart
 }
 
 func newRestartPlan(cluster *model.Cluster, instances []model.Instance, v ha.View) (plan restartPlan) {
@@ -102,9 +102,8 @@ func (c *controller) advanceRestart(
 	l := v.Leadership
 	plan := newRestartPlan(&cluster, instances, v)
 	next := rollout.Decide(plan.members)
-	primary := l.PrimaryAmong(instances)
-	inPlace := rollout.Step{Kind: rollout.Restart, Instance: primary.Name}
-	if check, _ := c.lastRestartCheck(&cluster, primary); next == inPlace && check.err != nil {
+	stopping, mustConfirm := toConfirm(next, instances, v)
+	if check, _ := c.lastRestartCheck(&cluster, stopping); mustConfirm && check.err != nil {
 		plan.refusal = model.Message(check.err)
 	}
 	if c.reviewRollout(ctx, state, &cluster, instances, v, plan) {
@@ -117,7 +116,7 @@ func (c *controller) advanceRestart(
 	if next.Kind == rollout.Nothing {
 		return false
 	}
-	if plan.refusal != "" && !c.confirmRestart(ctx, state, &cluster, primary) {
+	if plan.refusal != "" && !c.confirmRestart(ctx, state, &cluster, stopping) {
 		return true // the rollout has failed, and begins again only when the cause is gone
 	}
 	if base, _ := state.Cluster(model.BaseName(cluster.Name)); base.Status.Migration.CutsOver() {
@@ -128,18 +127,32 @@ func (c *controller) advanceRestart(
 	admitted, retry := c.admitRestart(ctx, state, &cluster, plan.causes)
 	if !admitted {
 		next = rollout.Decide(plan.repairs(v))
+		stopping, mustConfirm = toConfirm(next, instances, v)
 	}
-	if next == inPlace && !c.confirmRestart(ctx, state, &cluster, primary) {
+	if mustConfirm && !c.confirmRestart(ctx, state, &cluster, stopping) {
 		return true
 	}
 	c.takeRestartStep(ctx, cluster, instances, l, next)
 	return retry
 }
 
-// restartCheckLife is how long the answer of a primary's host is used. It outlasts the draining of the poolers.
+// toConfirm returns the instance that a step stops, and whether its host must first confirm that it could start again.
+// A standby tries new parameters without that: if it fails to start, they are rolled back.
+func toConfirm(step rollout.Step, instances []model.Instance, v ha.View) (stopping model.Instance, must bool) {
+	at := slices.IndexFunc(instances, func(i model.Instance) bool { return i.Name == step.Instance })
+	if at < 0 {
+		return model.Instance{}, false
+	}
+
+	m := &v.Members[at]
+	triesParameters := m.Incarnation != v.Leadership.Primary && len(m.Report.PendingRestart) > 0
+	return instances[at], !triesParameters
+}
+
+// restartCheckLife is how long the answer of an instance's host is used. It outlasts the draining of the poolers.
 const restartCheckLife = transactionDrainTimeout + 2*startAfterDrain
 
-// restartCheck is the answer of a primary's host to whether that could start again.
+// restartCheck is the answer of an instance's host to whether that could start again.
 type restartCheck struct {
 	revision uint64        // the later of the cluster's and the instance's
 	at       time.Duration // node clock
@@ -147,28 +160,28 @@ type restartCheck struct {
 }
 
 // lastRestartCheck returns false if there is none, or if the cluster or the instance has changed since.
-func (c *controller) lastRestartCheck(cluster *model.Cluster, primary model.Instance) (restartCheck, bool) {
-	stored, _ := c.restartChecks.Load(primary.Name)
-	if check, ok := stored.(restartCheck); ok && check.revision == max(cluster.Revision, primary.Revision) {
+func (c *controller) lastRestartCheck(cluster *model.Cluster, i model.Instance) (restartCheck, bool) {
+	stored, _ := c.restartChecks.Load(i.Name)
+	if check, ok := stored.(restartCheck); ok && check.revision == max(cluster.Revision, i.Revision) {
 		return check, true
 	}
 	return restartCheck{}, false
 }
 
-// confirmRestart reports whether the host of a primary has just confirmed that it could start again. Without a recent
+// confirmRestart reports whether the host of an instance has just confirmed that it could start again. Without a recent
 // answer it asks in the background, and the caller must ask again in a later round.
 func (c *controller) confirmRestart(
-	ctx context.Context, state State, cluster *model.Cluster, primary model.Instance,
+	ctx context.Context, state State, cluster *model.Cluster, i model.Instance,
 ) bool {
-	if check, ok := c.lastRestartCheck(cluster, primary); ok && c.node.Clock()-check.at < restartCheckLife {
+	if check, ok := c.lastRestartCheck(cluster, i); ok && c.node.Clock()-check.at < restartCheckLife {
 		return check.err == nil
 	}
 
-	revision := max(cluster.Revision, primary.Revision)
+	revision := max(cluster.Revision, i.Revision)
 	if key := "restart check " + cluster.Name; c.isFree(key) {
 		c.inquire(ctx, successor.Timeout, key, func(ctx context.Context) {
-			err := successor.Confirm(ctx, c.node.Peers, state, successor.Successor{Instance: primary})
-			c.restartChecks.Store(primary.Name, restartCheck{revision: revision, at: c.node.Clock(), err: err})
+			err := successor.Confirm(ctx, c.node.Peers, state, successor.Successor{Instance: i})
+			c.restartChecks.Store(i.Name, restartCheck{revision: revision, at: c.node.Clock(), err: err})
 		})
 	}
 	return false
@@ -179,13 +192,18 @@ func (n *Node) checkRestartRequest(ctx context.Context, cluster string, marked [
 	state := n.Store.State()
 	c, _ := state.Cluster(cluster)
 	l, _ := state.Leadership(cluster)
-	primary := l.PrimaryAmong(marked)
-	inPlace := primary.PendingRestart == model.RestartInPlace ||
-		(primary.PendingRestart == model.RestartRolling && c.Spec.Instances == 1)
-	if !inPlace || !n.Observer.Reports()[primary.Name].Report.Open {
-		return nil
+	reports := n.Observer.Reports()
+
+	var stopping []successor.Successor
+	for _, i := range marked {
+		r := reports[i.Name]
+		inPlace := i.PendingRestart == model.RestartInPlace || c.Spec.Instances == 1
+		interruptsClients := inPlace && i.Incarnation == l.Primary && r.Report.Open
+		if interruptsClients || r.Report.State == ha.Running && r.Age <= ha.ContactTimeout {
+			stopping = append(stopping, successor.Successor{Instance: i})
+		}
 	}
-	return successor.Confirm(ctx, n.Peers, state, successor.Successor{Instance: primary})
+	return successor.Confirm(ctx, n.Peers, state, stopping...)
 }
 
 // standbyLimits are the parameters that must be at least as high on a standby as on its primary. Otherwise PostgreSQL

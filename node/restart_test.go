@@ -29,7 +29,11 @@ func TestPrimaryRestartPrefersSwitchover(t *testing.T) {
 			i.heartbeat(1, ha.Report{Upstream: model.Incarnation("bbbbbbbb").MemberName(1), Collations: collations})
 			i.heartbeat(2, ha.Report{Upstream: model.Incarnation("cccccccc").MemberName(1), Collations: collations})
 		}
-		for range 3 { // the rollout is recorded first, and the port of the target probed
+		rounds := 3 // the rollout is recorded first, and the primary's host asked
+		if !excluded {
+			rounds++ // the port of the target is probed
+		}
+		for range rounds {
 			reportAll()
 			i.round()
 		}
@@ -92,6 +96,11 @@ func TestRollingRestartWaitsForCheckpoint(t *testing.T) {
 		i.heartbeat(2, ha.Report{Upstream: model.Incarnation("cccccccc").MemberName(1)})
 		i.node.Observer.tick(i.node.Observer.tracker.LastTick() + ha.TickInterval)
 		i.c.round(t.Context())
+	}
+	for confirmed := false; !confirmed; {
+		step()
+		i.c.background.Wait()
+		_, confirmed = i.c.restartChecks.Load("shop-0")
 	}
 	for range 5 {
 		if step(); i.node.requestOf("shop") != nil {

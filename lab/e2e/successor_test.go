@@ -40,6 +40,7 @@ func TestRestartNeedsReadySuccessor(t *testing.T) {
 
 	checkPlannedStops(t,
 		plannedStop{"restart", beforeRestart, wrongMode, noAnswer},
+		plannedStop{"standby", beforeRollingRestart, wrongMode, ""},
 		plannedStop{"parameter", beforeParameterChange, wrongMode, ""},
 		plannedStop{"release", beforeRelease, wrongMode, ""})
 }
@@ -194,6 +195,13 @@ func (s *backupStory) otherHost() string {
 func beforeRestart(s *backupStory) plannedScene {
 	apply(s.t, manifest(s.name, 1))
 	return sceneOf(s.t, s.name, "restart", s.name, "--yes", patience)
+}
+
+// beforeRollingRestart has no successor of the primary, but a standby that would stay down.
+func beforeRollingRestart(s *backupStory) plannedScene {
+	apply(s.t, manifest(s.name, 2))
+	waitHealthy(s.t, s.name, 1)
+	return sceneOfStandby(s.t, s.name, "restart", s.name, "--yes", patience)
 }
 
 func beforeParameterChange(s *backupStory) plannedScene {

@@ -22,7 +22,7 @@ type Progress struct {
 	Leaving  bool          // the primary has yet to leave its host
 	Obstacle string        // why the restart is not finished; empty if it is
 	Error    string        // with which an instance keeps failing
-	Refusal  string        // why the primary, which is next, could not start again
+	Refusal  string        // why the instance that is next could not start again
 	Idle     time.Duration // since the rollout began or took its last step
 }
 
