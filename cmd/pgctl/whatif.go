@@ -48,7 +48,7 @@ func whatifCommand() *command {
 }
 
 func printLosses(w io.Writer, losses []api.Loss) {
-	fmt.Fprintln(w, "LOSS OF\tRAFT QUORUM\tFAIL OVER\tSTOP\tMAY LOSE COMMITS\tNO ROOM TO REBUILD")
+	fmt.Fprintln(w, "LOSS OF\tRAFT QUORUM\tFAIL OVER\tAT RISK\tSTOP\tMAY LOSE COMMITS\tNO ROOM TO REBUILD")
 	for _, l := range losses {
 		list := func(match func(api.ClusterLoss) bool) string {
 			const shown = 3
@@ -58,8 +58,9 @@ func printLosses(w io.Writer, losses []api.Loss) {
 			}
 			return orDash(strings.Join(names, ","))
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", l, formatQuorum(l),
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", l, formatQuorum(l),
 			list(func(c api.ClusterLoss) bool { return c.Outcome == api.LossFailsOver }),
+			list(func(c api.ClusterLoss) bool { return c.Risk != "" }),
 			list(func(c api.ClusterLoss) bool { return c.Outcome == api.LossStops }),
 			list(func(c api.ClusterLoss) bool { return c.MayLoseCommits }),
 			list(func(c api.ClusterLoss) bool { return c.NoRoom != "" }))

@@ -118,7 +118,8 @@ func serverProblem(host *Host, left, servers int) api.Problem {
 		Host:    host.Name,
 		Message: "Raft server " + host.Name + " is unreachable",
 		Reason:  "it has sent no heartbeat for " + formatAge(host.Status.Absence()),
-		Hint:    "start host " + host.Name + " or its pgctl daemon; if it is lost, add another host and remove this one",
+		Hint: "start host " + host.Name + " or its pgctl daemon; if both run, let UDP pass to the gossip port; " +
+			"if it is lost, add another host and remove this one",
 	}
 	switch {
 	case host.Status.LinkIsFaulty():

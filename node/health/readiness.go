@@ -56,8 +56,9 @@ func (h *Check) addStartProblem(i *model.Instance, r *model.Readiness) {
 	p := unready(codeCannotStart, i)
 	p.Message = i.Name + " could not start again"
 	p.Reason = cmp.Or(r.PromotionError, r.StartError)
-	p.Hint = fmt.Sprintf("repair that on host %s; if a package is missing, install it again", i.Host)
-	p.RootCause = h.live[i.Incarnation].State != api.StateRunning
+	p.Hint = fmt.Sprintf("repair that on host %s before any restart; if a package is missing, install it again", i.Host)
+	state := h.live[i.Incarnation].State
+	p.RootCause = state == api.StateFailed || state == api.StateStopped
 
 	if r.PromotionError != "" && i.Incarnation != h.Leadership.Primary {
 		p.Code = codeCannotTakeOver

@@ -49,7 +49,10 @@ func (h *Handle) TryStart(ctx context.Context) error {
 	if h.Replaced { // its configuration names the TLS files by their former paths
 		args = append(args, "-c", "ssl=off")
 	}
-	return withoutBoilerplate(h.runConfined(ctx, dir, "", args...))
+	if err := withoutBoilerplate(h.runConfined(ctx, dir, "", args...)); err != nil {
+		return errors.New(strings.ReplaceAll(err.Error(), dir, h.PGData())) // the original is what needs the repair
+	}
+	return nil
 }
 
 // checkDataDirectory applies the rules of PostgreSQL's checkDataDir, which a postmaster on a copy cannot.
