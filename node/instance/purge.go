@@ -48,11 +48,13 @@ func (j *Janitor) removePurged(ctx context.Context, _ service.Key) (time.Duratio
 	}
 
 	var failed error
+	again := time.Minute
 	for _, path := range paths {
 		dir := filepath.Dir(path)
 		if local, ok := readLocal(dir); ok {
-			if err := j.renewReceipt(ctx, dir, local); err != nil { // a full disk has its own event
+			if err := j.renewReceipt(ctx, dir, local); err != nil { // a full disk or a lost quorum has its own event
 				j.Deps.Log.Debug("failed to renew the receipt of an incarnation; will retry", "dir", dir, "error", err)
+				again = receiptRetryInterval
 			}
 		}
 
@@ -82,7 +84,7 @@ func (j *Janitor) removePurged(ctx context.Context, _ service.Key) (time.Duratio
 		}
 		j.eventf(model.SeverityInfo, model.EventDataRemoved, local, "removed %s%s: %s", what, local.Cluster, dir)
 	}
-	return time.Minute, failed
+	return again, failed
 }
 
 // purgeable reports whether dir holds an incarnation of a purged cluster. Both the state file and the marker

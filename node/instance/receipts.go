@@ -3,6 +3,7 @@ package instance
 import (
 	"context"
 	"path/filepath"
+	"time"
 
 	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/node/ha"
@@ -13,6 +14,9 @@ import (
 // receiptFile, in the directory of an incarnation, names a state of the store in which its data was wanted. It is on
 // the disk of the data, so it also outlasts a revert of everything else.
 const receiptFile = "store-receipt.json"
+
+// receiptRetryInterval is short because a revert is usually noticed while the servers are still electing a leader.
+const receiptRetryInterval = 5 * time.Second
 
 // readReceipt returns nil if dir has no receipt.
 func readReceipt(dir string) raftstore.Receipt {
