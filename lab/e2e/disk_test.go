@@ -31,8 +31,8 @@ func TestRaftDiskFull(t *testing.T) {
 
 	// The server has reserved 16 MB.
 	large := strings.Repeat("x", 60<<10)
-	for range 400 {
-		setEventually(t, large)
+	for n := range 400 {
+		setEventually(t, fmt.Sprint(n, large)) // an unchanged value would not be written
 	}
 	waitForLog(t, host, "the disk of the Raft log is full", "no space left on device")
 	setEventually(t, "committed without "+host)

@@ -83,8 +83,10 @@ func TestServerLossAndRecovery(t *testing.T) {
 	}
 	mustRun(t, "dev", "start", "dev-2")
 	waitForServers(t, "three data centers have a server again", "dev-1", "dev-2", "dev-3")
-	promoteManually(t, "rim", primary) // its standby stays down until the primary is known
 	waitHealthy(t, "rim", 1)
+	if now, _ := primaryOf(t, "rim"); now != primary {
+		t.Errorf("%s is the primary, although %s has kept running with all WAL", now, primary)
+	}
 	waitForWrites(t, w)
 	checkNoDataLoss(t, w)
 	eventually(t, "the former server deletes the secret key", func() (bool, string) {
