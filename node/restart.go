@@ -199,7 +199,8 @@ func (n *Node) checkRestartRequest(ctx context.Context, cluster string, marked [
 		r := reports[i.Name]
 		inPlace := i.PendingRestart == model.RestartInPlace || c.Spec.Instances == 1
 		interruptsClients := inPlace && i.Incarnation == l.Primary && r.Report.Open
-		if interruptsClients || r.Report.State == ha.Running && r.Age <= ha.ContactTimeout {
+		runs := r.Report.State == ha.Running && r.Age <= ha.ContactTimeout
+		if interruptsClients || runs {
 			stopping = append(stopping, successor.Successor{Instance: i})
 		}
 	}

@@ -49,10 +49,11 @@ func (h *Handle) TryStart(ctx context.Context) error {
 	if h.Replaced { // its configuration names the TLS files by their former paths
 		args = append(args, "-c", "ssl=off")
 	}
-	if err := withoutBoilerplate(h.runConfined(ctx, dir, "", args...)); err != nil {
-		return errors.New(strings.ReplaceAll(err.Error(), dir, h.PGData())) // the original is what needs the repair
+	err := h.runConfined(ctx, dir, "", args...)
+	if failed, ok := errors.AsType[*toolError](err); ok && failed.message() != "" {
+		return errors.New(strings.ReplaceAll(failed.message(), dir, h.PGData())) // the original needs the repair
 	}
-	return nil
+	return err
 }
 
 // checkDataDirectory applies the rules of PostgreSQL's checkDataDir, which a postmaster on a copy cannot.
