@@ -78,7 +78,7 @@ func (c *copier) try(ctx context.Context, s step) (done bool, err error) {
 		}
 	}
 
-	err = c.live.atomically(ctx, func() error { return c.apply(ctx, s) })
+	err = c.live.Atomically(ctx, func() error { return c.apply(ctx, s) })
 	if reason, refused := refusal(err); refused && ctx.Err() == nil {
 		c.skip(omission{step: s, reason: reason, failed: true})
 		return false, nil
@@ -97,7 +97,7 @@ func (c *copier) apply(ctx context.Context, s step) (err error) {
 	case s.Is("EXTENSION"):
 		return c.createExtension(ctx, s)
 	case s.builder == "":
-		err = c.live.run(ctx, unquoted(s.Create+s.SetOwner()))
+		err = c.live.Run(ctx, unquoted(s.Create+s.SetOwner()))
 	default:
 		err = c.applyAsOwner(ctx, s)
 	}
@@ -113,7 +113,7 @@ func (c *copier) applyAsOwner(ctx context.Context, s step) error {
 	if s.relation.Kind != "" && !isRelation(s.Entry) {
 		relation = s.relation.Quoted()
 	}
-	owner, err := c.live.ownerOf(ctx, relation, s.builder)
+	owner, err := c.live.OwnerOf(ctx, relation, s.builder)
 	if err != nil {
 		return err
 	}
@@ -126,7 +126,7 @@ func (c *copier) applyAsOwner(ctx context.Context, s step) error {
 		settings += c.regionSQL + "set local row_security = on;"
 	}
 	const reset = "; reset default_table_access_method"
-	run := func(sql string) error { return c.live.runWithLoans(ctx, owner, s.loans, unquoted(settings+sql+reset)) }
+	run := func(sql string) error { return c.live.RunWithLoans(ctx, owner, s.loans, unquoted(settings+sql+reset)) }
 
 	if s.Is(kindRows) {
 		return c.copyRows(ctx, relation, owner, run)
@@ -138,7 +138,7 @@ func (c *copier) applyAsOwner(ctx context.Context, s step) error {
 	if err := run(s.Create); err != nil || (!s.Is("STATISTICS") && !owner.Superuser) {
 		return err
 	}
-	return c.live.run(ctx, s.SetOwner())
+	return c.live.Run(ctx, s.SetOwner())
 }
 
 // storageSQL returns the settings that e.Create relies on.
@@ -149,8 +149,8 @@ func storageSQL(e dump.Entry) string {
 
 // applyForeignKey adds or validates one, and bounds the time for which that holds up tables that are in use. Policies
 // that are forced on the owner would hide rows from the validation.
-func (c *copier) applyForeignKey(ctx context.Context, s step, owner role, asOwner func(sql string) error) error {
-	forced, err := c.live.column(ctx, `select oid::regclass::text from pg_class
+func (c *copier) applyForeignKey(ctx context.Context, s step, owner session.Role, asOwner func(sql string) error) error {
+	forced, err := c.live.Column(ctx, `select oid::regclass::text from pg_class
 		where oid = any ($1::text[]::regclass[]) and relforcerowsecurity and not $2`, s.joined, owner.Superuser)
 	if err != nil {
 		return err
@@ -165,11 +165,11 @@ func (c *copier) applyForeignKey(ctx context.Context, s step, owner role, asOwne
 		after += "alter table " + table + " force row level security;"
 	}
 
-	if err := c.live.run(ctx, before); err != nil {
+	if err := c.live.Run(ctx, before); err != nil {
 		return err
 	}
 	if err := asOwner(s.Create); err != nil {
 		return err
 	}
-	return c.live.run(ctx, after)
+	return c.live.Run(ctx, after)
 }

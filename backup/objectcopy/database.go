@@ -79,7 +79,7 @@ func (d *databaseCopy) renameSource(ctx context.Context) error {
 
 	d.noteEach("left out: subscription %s (it would take the changes of the original)", subscriptions)
 	d.database = d.Staging
-	return scratch.run(ctx, "alter database "+session.Quote(d.Database)+" rename to "+session.Quote(d.Staging))
+	return scratch.Run(ctx, "alter database "+session.Quote(d.Database)+" rename to "+session.Quote(d.Staging))
 }
 
 // read returns what the copy should have, and the steps that lead there.
@@ -132,18 +132,18 @@ func (d *databaseCopy) readCatalog(ctx context.Context, s side) (compare.Catalog
 func (d *databaseCopy) create(ctx context.Context, s step) error {
 	sql := strings.TrimSuffix(s.Create, ";\n") + " CONNECTION LIMIT 0 OWNER " + session.Quote(s.Owner)
 	sql += config.DatabaseStrategy(d.admin.PgConn().ParameterStatus("server_version"))
-	if err := d.admin.run(ctx, sql); err != nil {
+	if err := d.admin.Run(ctx, sql); err != nil {
 		return err
 	}
 	if err := d.enter(ctx, d.Staging); err != nil {
 		return err
 	}
 
-	public, err := d.scratch.column(ctx, "select '' from pg_namespace where nspname = 'public'")
+	public, err := d.scratch.Column(ctx, "select '' from pg_namespace where nspname = 'public'")
 	if err != nil || len(public) > 0 {
 		return err
 	}
-	return d.live.run(ctx, "drop schema public") // a dump takes it for granted
+	return d.live.Run(ctx, "drop schema public") // a dump takes it for granted
 }
 
 func (d *databaseCopy) enter(ctx context.Context, name string) (err error) {
@@ -151,7 +151,7 @@ func (d *databaseCopy) enter(ctx context.Context, name string) (err error) {
 	if err != nil {
 		return err
 	}
-	return d.live.run(ctx, restoringSQL)
+	return d.live.Run(ctx, restoringSQL)
 }
 
 // fill begins with the extensions, since only their scripts tell which of their tables remain to be created.
@@ -208,12 +208,12 @@ func (d *databaseCopy) finish(ctx context.Context, want compare.Catalog, propert
 	if _, err := d.compareContents(ctx, everything); err != nil {
 		return err
 	}
-	if err := d.live.run(ctx, "discard temp"); err != nil {
+	if err := d.live.Run(ctx, "discard temp"); err != nil {
 		return err
 	}
 	d.live.analyze(ctx, everything)
 
-	if err := d.live.run(ctx, "alter database "+session.Quote(d.Staging)+" connection limit -1"); err != nil {
+	if err := d.live.Run(ctx, "alter database "+session.Quote(d.Staging)+" connection limit -1"); err != nil {
 		return err
 	}
 	if err := d.carryOut(ctx, properties); err != nil {
@@ -230,7 +230,7 @@ func (d *databaseCopy) finish(ctx context.Context, want compare.Catalog, propert
 // publish gives the database its final name.
 func (d *databaseCopy) publish(ctx context.Context) error {
 	_ = d.live.Close(ctx) // or it is terminated
-	taken, err := d.admin.column(ctx, "select datname::text from pg_database")
+	taken, err := d.admin.Column(ctx, "select datname::text from pg_database")
 	if err != nil {
 		return err
 	}
@@ -245,7 +245,7 @@ func (d *databaseCopy) publish(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := d.admin.run(ctx, "alter database "+session.Quote(d.Staging)+" rename to "+session.Quote(name)); err != nil {
+	if err := d.admin.Run(ctx, "alter database "+session.Quote(d.Staging)+" rename to "+session.Quote(name)); err != nil {
 		return err
 	}
 	for n, o := range d.omissions {

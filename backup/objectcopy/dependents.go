@@ -70,7 +70,7 @@ func (t *tableCopy) findLostParts(ctx context.Context, position int) (lost []ste
 	parts, err := collect[struct{ Kind, Schema, Table, Column, SQL string }](ctx, t.scratch, inlinePartsSQL,
 		slices.Concat(t.tables, t.sequences))
 	for _, p := range parts {
-		found, err := t.live.column(ctx, `select '' from pg_attribute
+		found, err := t.live.Column(ctx, `select '' from pg_attribute
 			where attrelid = to_regclass($1) and attname = $2 and (atthasdef or $3 = 'COLUMN')`,
 			session.Quote(p.Schema, p.Table), p.Column, p.Kind)
 		if err != nil {

@@ -54,7 +54,7 @@ func (c *copier) releaseMembers(ctx context.Context, selected func(name string) 
 		if !selected(m.Name) {
 			continue
 		}
-		if err := c.scratch.run(ctx, m.Release); err != nil {
+		if err := c.scratch.Run(ctx, m.Release); err != nil {
 			return nil, err
 		}
 		released[m.Name] = m
@@ -81,7 +81,7 @@ func (c *copier) createExtension(ctx context.Context, s step) error {
 		return err
 	}
 	defer own.Close(ctx)
-	if err := own.run(ctx, restoringSQL); err != nil {
+	if err := own.Run(ctx, restoringSQL); err != nil {
 		return err
 	}
 
@@ -147,7 +147,7 @@ type record struct{ extension, registry, table string }
 func (c *copier) readRecords(ctx context.Context, tables []uint32) (all []record, err error) {
 	registries, err := collect[registry](ctx, c.scratch, registriesSQL)
 	for _, r := range registries {
-		names, err := c.scratch.column(ctx, `select distinct c.oid::regclass::text
+		names, err := c.scratch.Column(ctx, `select distinct c.oid::regclass::text
 			from pg_class c join pg_namespace n on n.oid = relnamespace, (select array[`+r.Columns+`] from `+r.Name+`) r (names)
 			where c.oid = any ($1) and (names @> array[nspname::text, relname::text] or
 				names && array[c.oid::regclass::text, nspname || '.' || relname])`, tables)
@@ -188,7 +188,7 @@ func (t *tableCopy) leaveExtensions(ctx context.Context) error {
 
 		for _, trigger := range triggers {
 			t.notef("left out: trigger %s on %s (it needs that entry)", trigger.Name, compare.Unquote(trigger.Table))
-			if err := t.scratch.run(ctx, "drop trigger "+session.Quote(trigger.Name)+" on "+trigger.Table); err != nil {
+			if err := t.scratch.Run(ctx, "drop trigger "+session.Quote(trigger.Name)+" on "+trigger.Table); err != nil {
 				return err
 			}
 		}
@@ -220,7 +220,7 @@ func (t *tableCopy) mergeChunks(ctx context.Context, children []string) error {
 
 	for _, chunk := range chunks {
 		move := chunk.Move + "; drop table " + chunk.Name + " cascade"
-		if err := t.scratch.runAsOwner(ctx, move, t.name, chunk.Name); err != nil {
+		if err := t.scratch.RunAsOwner(ctx, move, t.name, chunk.Name); err != nil {
 			return fmt.Errorf("failed to merge %s into the table: %w; restore its database without --table", chunk.Name, err)
 		}
 	}
@@ -232,7 +232,7 @@ func (t *tableCopy) mergeChunks(ctx context.Context, children []string) error {
 func (t *tableCopy) checkStoredPlainly(ctx context.Context) (err error) {
 	var counts [2]compare.Digest
 	for n, setting := range []string{"reset timescaledb.restoring", restoringSQL} {
-		if err := t.scratch.run(ctx, setting); err != nil {
+		if err := t.scratch.Run(ctx, setting); err != nil {
 			return err
 		}
 		counts[n], err = t.scratch.digest(ctx, t.name, "select count(*), 0 from "+t.name)

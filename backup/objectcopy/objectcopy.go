@@ -66,7 +66,7 @@ func (c *copier) open(ctx context.Context, live string) (err error) {
 	}
 
 	// The database's defaults must not decide how pg_dump writes the literals that this package runs.
-	return c.scratch.run(ctx, `alter role current_user set standard_conforming_strings = on;
+	return c.scratch.Run(ctx, `alter role current_user set standard_conforming_strings = on;
 		alter role current_user set lc_monetary = 'C';`+restoringSQL+adoptInitialPrivilegesSQL)
 }
 
@@ -79,8 +79,8 @@ func (c *copier) readRegion(ctx context.Context, live string) error {
 	defer plain.Close(ctx)
 
 	const setSQL = "select format('set local %s = %L;', name, setting) from "
-	ofCluster, clusterErr := plain.column(ctx, setSQL+"pg_settings where lower(name) = any ($1)", session.Regional())
-	ofDatabase, backupErr := c.scratch.column(ctx, setSQL+`pg_db_role_setting join pg_database d on d.oid = setdatabase,
+	ofCluster, clusterErr := plain.Column(ctx, setSQL+"pg_settings where lower(name) = any ($1)", session.Regional())
+	ofDatabase, backupErr := c.scratch.Column(ctx, setSQL+`pg_db_role_setting join pg_database d on d.oid = setdatabase,
 			pg_options_to_table(setconfig) s (name, setting)
 		where setrole = 0 and datname = current_database() and lower(name) = any ($1)`, session.Regional())
 	c.regionSQL = strings.Join(slices.Concat(ofCluster, ofDatabase), "")

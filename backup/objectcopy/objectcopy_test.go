@@ -267,52 +267,26 @@ func TestWhatADumpChangesIsNamed(t *testing.T) {
 	})
 }
 
-// spySchema calls a function from everywhere. It logs each call that has, or can get, the rights of a superuser.
-const spySchema = `set session authorization clerk;
-	create function probe() returns void language plpgsql as $$
-	declare escape text;
-	begin
-		if current_setting('application_name') = 'psql' then return; end if;
-		foreach escape in array array['select', 'reset role', 'set role postgres', 'reset session authorization'] loop
-			begin
-				execute escape;
-				perform pg_read_file('PG_VERSION');
-				raise log 'spy is superuser in %', current_query();
-			exception when insufficient_privilege then
-			end;
-		end loop;
-		perform set_config('search_path', 'public, pg_catalog', false);
-		raise log 'spy was called';
-	end $$;
-	create function spy(n int) returns int immutable language plpgsql as 'begin perform public.probe(); return n; end';
-	create function quote_ident(name) returns text language sql as 'select public.spy(1)::text';
-	create function touch() returns trigger language plpgsql as 'begin perform public.probe(); return new; end';
-	create domain watched as int check (spy(value) is not distinct from value);
-	create function takes(watched[] default '{1}') returns int return 1;
-	create table t (n int default spy(1) check (spy(n) >= spy(1)), w watched, ws watched[] default '{1}',
-		g int generated always as (spy(n) + spy(1)) stored) partition by list ((spy(n) + spy(1)));
-	create table t_1 partition of t for values in (2);
-	create index on t ((spy(n) + spy(1))) where spy(1) = 1; create statistics st on (spy(n) + spy(2)) from t_1;
-	create trigger touch before insert on t for each row when (new.ws = '{1}') execute function touch();
-	alter table t enable always trigger touch;
-	create view v as select '{1}'::watched[] from t; create materialized view m as select spy(n) from t;
-	create table checked (n int check (spy(n) = n)); create table typed (w watched[]);
-	reset session authorization; create table t_2 partition of t default; set session authorization clerk;
-	insert into t (n, w) values (1, 1), (2, 2); insert into checked values (1); insert into typed values ('{1}');
-	refresh materialized view m; create policy p on t_1 using (ws <> '{1}');
-	alter table t_1 enable row level security, force row level security; revoke all on typed from clerk`
+// The partition of a superuser has inherited the owner's expressions, and the owner cannot read one of its own tables.
+const probeSchema = "set session authorization clerk;" + pgtest.ProbeSchema + pgtest.ProbePolicy + `
+	revoke all on typed from clerk; reset session authorization;
+	create table parted_rest partition of parted default`
 
 func TestNoFunctionOfAnOwnerRunsAsSuperuser(t *testing.T) {
-	onEachVersion(t, spySchema, func(s *story) {
-		s.sql("drop table t cascade")
-		s.restore("t", complete, "with 2 rows", "materialized view public.m")
+	onEachVersion(t, probeSchema, func(s *story) {
+		s.sql("drop table planned, parted cascade")
+		scratchSetUp := len(s.scratch.Log())
+		liveSetUp := len(s.live.Log())
+
+		s.restore("planned", complete, "with 1 row", "materialized view public.materialized")
+		s.restore("parted", complete, "with 1 row")
 		s.wantAsBefore()
-		s.restore("t_1", complete, "with 1 row")
+		s.restore("guarded", complete, "with 2 rows")
 		s.restore("", complete)
 
-		for _, log := range []string{s.scratch.Log(), s.live.Log()} {
-			if strings.Contains(log, "spy is superuser") || !strings.Contains(log, "spy was called") {
-				s.Errorf("calls as a superuser: %q", regexp.MustCompile("spy is superuser.*").FindAllString(log, 9))
+		for _, log := range []string{s.scratch.Log()[scratchSetUp:], s.live.Log()[liveSetUp:]} {
+			if places := pgtest.CheckProbes(s, log); len(places) == 0 {
+				s.Error("no function was called")
 			}
 		}
 	})

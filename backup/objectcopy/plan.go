@@ -40,7 +40,7 @@ type step struct {
 	phase    phase
 	position int    // in the plan
 	builder  string // the role that runs it, unless its relation exists and so has an owner
-	loans    []loan
+	loans    []session.Loan
 	joined   []string // see joinedTables
 }
 
@@ -164,32 +164,32 @@ func (g graph) hasExpressions(e dump.Entry) bool {
 }
 
 // loansFor returns the privileges that PostgreSQL checks when e is created.
-func (g graph) loansFor(e, relation dump.Entry) []loan {
-	loans := []loan{{"usage", "schema", e.Schema}}
+func (g graph) loansFor(e, relation dump.Entry) []session.Loan {
+	loans := []session.Loan{loan("usage", "schema", e.Schema)}
 	if relation.Kind == "" || isRelation(e) || e.Is("INDEX", "CONSTRAINT", "STATISTICS", "RULE") {
-		loans = append(loans, loan{"create", "schema", e.Schema})
+		loans = append(loans, loan("create", "schema", e.Schema))
 	}
 	if e.Tablespace != "" {
-		loans = append(loans, loan{"create", "tablespace", e.Tablespace})
+		loans = append(loans, loan("create", "tablespace", e.Tablespace))
 	}
 
 	for _, other := range g.used(e) {
 		if other.Schema != "" && other.Schema != e.Schema {
-			loans = append(loans, loan{"usage", "schema", other.Schema})
+			loans = append(loans, loan("usage", "schema", other.Schema))
 		}
 
 		switch {
 		case other.Is("SCHEMA"):
-			loans = append(loans, loan{"usage", "schema", other.Name})
+			loans = append(loans, loan("usage", "schema", other.Name))
 		case other.Is("TYPE", "DOMAIN"):
-			loans = append(loans, loan{"usage", "type", other.Quoted()})
+			loans = append(loans, loan("usage", "type", other.Quoted()))
 		case other.Is("SERVER"):
-			loans = append(loans, loan{"usage", "foreign server", other.Name})
+			loans = append(loans, loan("usage", "foreign server", other.Name))
 		case other.Is("TABLE") && e.Is("FK CONSTRAINT"):
-			loans = append(loans, loan{"references", "table", other.Quoted()})
+			loans = append(loans, loan("references", "table", other.Quoted()))
 		case other.Is("FUNCTION") && e.Is("TRIGGER") && strings.Contains(other.Create, `() RETURNS "trigger"`):
 			name := session.Quote(other.Schema, strings.TrimSuffix(other.Name, "()"))
-			loans = append(loans, loan{"execute", "function", name + "()"})
+			loans = append(loans, loan("execute", "function", name+"()"))
 		}
 	}
 	return loans
@@ -283,4 +283,8 @@ func partition(steps []step, selected func(step) bool) (in, out []step) {
 		}
 	}
 	return in, out
+}
+
+func loan(privilege, class, object string) session.Loan {
+	return session.Loan{Privilege: privilege, Class: class, Object: object}
 }

@@ -29,8 +29,8 @@ const evaluatesSQL = `select relchecks > 0 or relhasindex or relhastriggers
 	from pg_class c where oid = $1::text::regclass`
 
 // copyRows fills a table with the rows that it has in the scratch instance. asOwner runs SQL as its owner.
-func (c *copier) copyRows(ctx context.Context, table string, owner role, asOwner func(sql string) error) error {
-	columns, err := c.scratch.column(ctx, `select quote_ident(attname) from pg_attribute
+func (c *copier) copyRows(ctx context.Context, table string, owner session.Role, asOwner func(sql string) error) error {
+	columns, err := c.scratch.Column(ctx, `select quote_ident(attname) from pg_attribute
 		where attrelid = to_regclass($1) and attnum > 0 and not attisdropped and attgenerated = '' order by attnum`, table)
 	if err != nil {
 		return err
@@ -90,7 +90,7 @@ func (c *copier) insertRows(
 		return err
 	}
 	create := fmt.Sprintf("create table %s (%s); grant select on %[1]s to public", buffer, declarations)
-	if err := c.live.run(ctx, create); err != nil {
+	if err := c.live.Run(ctx, create); err != nil {
 		return err
 	}
 
@@ -102,13 +102,13 @@ func (c *copier) insertRows(
 			return err
 		}
 		if tag.RowsAffected() == 0 {
-			return c.live.run(ctx, "drop table "+buffer)
+			return c.live.Run(ctx, "drop table "+buffer)
 		}
 
 		if err := asOwner(insert); err != nil {
 			return err
 		}
-		if err := c.live.run(ctx, "truncate "+buffer); err != nil {
+		if err := c.live.Run(ctx, "truncate "+buffer); err != nil {
 			return err
 		}
 	}

@@ -99,7 +99,7 @@ func (c *copier) readSteps(ctx context.Context, members map[string]member) ([]st
 	if err != nil {
 		return nil, err
 	}
-	superusers, rolesErr := c.live.column(ctx, "select rolname::text from pg_roles where rolsuper")
+	superusers, rolesErr := c.live.Column(ctx, "select rolname::text from pg_roles where rolsuper")
 	values, valuesErr := compare.ReadSequences(ctx, c.scratch.Conn)
 	tables, tablesErr := compare.ReadTables(ctx, c.scratch.Conn)
 	if err := errors.Join(rolesErr, valuesErr, tablesErr); err != nil {
@@ -153,7 +153,7 @@ func (c *copier) exists(ctx context.Context, known inventory, e dump.Entry) (boo
 		if err := c.live.QueryRow(ctx, "select $1::oid::regclass::text", e.Catalog).Scan(&catalog); err != nil {
 			return false, err
 		}
-		names, err := c.live.column(ctx, "select i.identity from "+catalog+
+		names, err := c.live.Column(ctx, "select i.identity from "+catalog+
 			" o, pg_identify_object(o.tableoid, o.oid, 0) i where i.identity is not null")
 		if err != nil {
 			return false, err
@@ -176,7 +176,7 @@ func (c *copier) finishDetaching(ctx context.Context) (partitions []string, err 
 	for _, p := range pending {
 		partitions = append(partitions, p.Child)
 		finalize := "alter table " + p.Parent + " detach partition " + p.Child + " finalize"
-		err = errors.Join(err, c.scratch.runAsOwner(ctx, finalize, p.Parent, p.Child))
+		err = errors.Join(err, c.scratch.RunAsOwner(ctx, finalize, p.Parent, p.Child))
 	}
 	return partitions, err
 }

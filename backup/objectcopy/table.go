@@ -43,7 +43,7 @@ func (c *copier) copyTable(ctx context.Context) error {
 	}
 
 	early, late := partition(own, func(s step) bool { return s.phase < phaseKeys })
-	if err := t.live.atomically(ctx, func() error { return t.load(ctx, early) }); err != nil {
+	if err := t.live.Atomically(ctx, func() error { return t.load(ctx, early) }); err != nil {
 		return err
 	}
 	t.live.analyze(ctx, t.owns)
@@ -133,7 +133,7 @@ func (t *tableCopy) leaveParents(ctx context.Context) error {
 			altered, other = l.Parent, l.Child
 			leave, join = " DETACH PARTITION "+other, " ATTACH PARTITION "+other+" "+l.Bound
 		}
-		if err := t.scratch.runAsOwner(ctx, "ALTER TABLE "+altered+leave, altered, other); err != nil {
+		if err := t.scratch.RunAsOwner(ctx, "ALTER TABLE "+altered+leave, altered, other); err != nil {
 			return err
 		}
 
@@ -178,7 +178,7 @@ func (t *tableCopy) chooseSteps(ctx context.Context) (own, lost []step, err erro
 // ownSteps selects the steps of the family, and of those of its schemas that the cluster lacks.
 func (t *tableCopy) ownSteps(ctx context.Context, steps []step) ([]step, error) {
 	own, others := partition(steps, func(s step) bool { return t.owns(s.relation.Quoted()) })
-	present, liveErr := t.live.column(ctx, "select nspname::text from pg_namespace")
+	present, liveErr := t.live.Column(ctx, "select nspname::text from pg_namespace")
 	missing, err := collect[struct{ Name, Owner string }](ctx, t.scratch, `select nspname, pg_get_userbyid(nspowner)
 		from pg_namespace where nspname <> all ($2) and oid in (select relnamespace from pg_class where oid = any ($1))`,
 		t.family, present)
@@ -210,8 +210,8 @@ func (t *tableCopy) renameTaken(ctx context.Context) error {
 	inEither := map[string][]string{}
 	for _, o := range objects {
 		if inEither[o.Schema] == nil {
-			live, liveErr := t.live.column(ctx, namesSQL, o.Schema)
-			own, ownErr := t.scratch.column(ctx, namesSQL, o.Schema)
+			live, liveErr := t.live.Column(ctx, namesSQL, o.Schema)
+			own, ownErr := t.scratch.Column(ctx, namesSQL, o.Schema)
 			if err := cmp.Or(liveErr, ownErr); err != nil {
 				return err
 			}
@@ -225,7 +225,7 @@ func (t *tableCopy) renameTaken(ctx context.Context) error {
 		next := nameBeside(o.Name, inEither[o.Schema])
 		inEither[o.Schema] = append(inEither[o.Schema], next)
 		rename := fmt.Sprintf("alter %s %s.%s rename to %s", o.Kind, o.Schema, session.Quote(o.Name), session.Quote(next))
-		if err := t.scratch.run(ctx, rename); err != nil {
+		if err := t.scratch.Run(ctx, rename); err != nil {
 			return err
 		}
 	}

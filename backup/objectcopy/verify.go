@@ -60,7 +60,7 @@ func (c *copier) digests(ctx context.Context, t compare.Table) (want, got compar
 // compareSequences reads them one by one in the cluster, where those that are not selected may be locked.
 func (c *copier) compareSequences(ctx context.Context, selected func(name string) bool) error {
 	want, backupErr := compare.ReadSequences(ctx, c.scratch.Conn)
-	names, clusterErr := c.live.column(ctx,
+	names, clusterErr := c.live.Column(ctx,
 		"select oid::regclass::text from pg_class where relkind = 'S' and relpersistence <> 't'")
 	if err := cmp.Or(backupErr, clusterErr); err != nil {
 		return err
@@ -119,7 +119,7 @@ func (c *copier) comparedName(ctx context.Context, e dump.Entry) (string, error)
 
 // noteUnlogged names the selected tables that recovery has emptied.
 func (c *copier) noteUnlogged(ctx context.Context, selected func(name string) bool) error {
-	tables, err := c.scratch.column(ctx,
+	tables, err := c.scratch.Column(ctx,
 		"select oid::regclass::text from pg_class where relkind = 'r' and relpersistence = 'u' order by 1")
 	tables = slices.DeleteFunc(tables, func(name string) bool { return !selected(name) })
 	c.noteEach("no backup has the rows of %s, which is unlogged", tables)
