@@ -106,7 +106,9 @@ func TestLeaving(t *testing.T) {
 	for _, h := range []string{"h1", "h2"} {
 		w.awaitShell(h, asPostgres+"'table gold'", "43")
 		w.awaitShell(h, asPostgres+"'select count(*) from pg_replication_slots where not active'", "0")
-		w.shell(h, "openssl x509 -checkend 100000000 -in $(find /var/lib/pgctl -path '*/plain/*' -name server.crt)")
+		w.awaitShell(h, "openssl x509 -checkend 2600000 -in $(find /var/lib/pgctl -path '*/plain/*' -name server.crt); :",
+			"Certificate will expire")
+		w.awaitShell(h, "grep -rl 'PRIVATE KEY' /var/lib/pgctl/uninstalled/pgctl/tls | wc -l", "0")
 	}
 	if after := onBoth(inodes); after != before || before == "" {
 		t.Errorf("the inodes were %q, and are %q", before, after)

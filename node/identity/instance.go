@@ -28,8 +28,7 @@ const (
 
 type instanceCertificateRequest struct {
 	Instance  string `json:"instance"`
-	PublicKey []byte `json:"publicKey"`         // PKIX DER
-	Lasting   bool   `json:"lasting,omitempty"` // see LastingCertificate
+	PublicKey []byte `json:"publicKey"` // PKIX DER
 }
 
 // clusterNames returns the DNS names of all clusters.
@@ -62,20 +61,12 @@ func (i Issuer) serveInstanceCertificate(
 		return nil, model.Errorf(model.CodeUnauthorized, "instance %.80s is not assigned to host %s", r.Instance, from)
 	}
 
-	validity := pki.ServingValidity
-	if r.Lasting {
-		if c, _ := state.Cluster(instance.Cluster); !c.Status.OwnerChange.In(model.StepCheck) {
-			return nil, model.Errorf(model.CodeUnauthorized, "cluster %s is not being released", instance.Cluster)
-		}
-		validity = lastingValidity
-	}
-
 	ca, key, err := i.prepare(r.PublicKey)
 	if err != nil {
 		return nil, err
 	}
 	more := aliases(state, clusterNames(state), instance)
-	return ca.SignServingCertificate(peer.CallerCertificate(ctx), key, time.Now(), validity, more...)
+	return ca.SignServingCertificate(peer.CallerCertificate(ctx), key, time.Now(), pki.ServingValidity, more...)
 }
 
 // InstanceTLS gives each local instance a certificate that is also valid for its cluster's DNS names and virtual IPs.

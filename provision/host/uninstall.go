@@ -64,6 +64,10 @@ func setStateAside(ctx context.Context, dataDir string) error {
 		return model.Errorf(model.CodeInvalid, "the data directory must be an absolute path")
 	}
 
+	if err := removeTLSKeys(filepath.Dir(CertificatePath)); err != nil {
+		return err
+	}
+
 	var paths []string
 	for _, name := range stateFiles {
 		found := []string{filepath.Join(dataDir, name)}
@@ -87,6 +91,18 @@ func setStateAside(ctx context.Context, dataDir string) error {
 		}
 	}
 	return nil
+}
+
+// removeTLSKeys deletes the keys of the host's certificates in dir, with their backups. Those last a year, and name an
+// address that pgctl may use again.
+func removeTLSKeys(dir string) (err error) {
+	for _, name := range []string{"host-key.pem", "postgres.pem"} {
+		paths, _ := filepath.Glob(filepath.Join(dir, name+"*")) // it fails only for a malformed pattern
+		for _, path := range paths {
+			err = errors.Join(err, os.Remove(path))
+		}
+	}
+	return err
 }
 
 // moveInto moves path into dir, where an earlier entry of its name gets a number. Between file systems, mv alone would

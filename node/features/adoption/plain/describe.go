@@ -71,7 +71,8 @@ func (t topology) changes() []string {
 		"its superusers can then read the other clusters that run as postgres on these hosts", c.Status.OSUser.Name())
 	n.addIf(len(c.Spec.SocketDirs) == 0, "its Unix socket moves to /run/postgresql")
 	n.addIf(c.Spec.HasOwnCertificate(), "its certificate stays; replace it on each host before it expires")
-	n.addIf(!c.Spec.HasOwnCertificate(), "its certificates last as long as pgctl's CA, and are no longer renewed")
+	n.addIf(!c.Spec.HasOwnCertificate(),
+		"its certificates expire within 30 days; clients that verify them need new ones, and their CA, before then")
 	n.addIf(c.Spec.ArchiveCommand != "", "its own archive command stays; give your backup tool the new data directories")
 
 	var kept []model.VirtualIP

@@ -6,18 +6,15 @@
 package plain
 
 import (
-	"context"
 	"errors"
 	"os/user"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"syscall"
-	"time"
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/feature"
-	"github.com/pgctl/pgctl/node/identity"
 	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/control"
@@ -26,8 +23,6 @@ import (
 	"github.com/pgctl/pgctl/system/userfs"
 	"github.com/pgctl/pgctl/system/volume"
 )
-
-const signingTimeout = 20 * time.Second
 
 // Request has all that one host needs for its server, also after a reboot. It contains secrets.
 type Request struct {
@@ -88,8 +83,7 @@ func (r Request) postgres() string { return filepath.Join(r.Version.Bin, "postgr
 func (r Request) files() userfs.Files { return userfs.As(r.Credential) }
 
 // NewRequest describes the server that a local instance will become, in the role that it has now. It changes nothing.
-// It returns model.CodeConflict unless the instance is open to clients, model.CodeRefused while it refuses writes,
-// and the last server's error if none signs its certificate.
+// It returns model.CodeConflict unless the instance is open to clients, and model.CodeRefused while it refuses writes.
 func NewRequest(env feature.Env, c *model.Cluster, i model.Instance) (Request, error) {
 	pg, err := env.Postgres.LocateWithPrograms(i, *c)
 	if err != nil {
@@ -129,10 +123,7 @@ func NewRequest(env feature.Env, c *model.Cluster, i model.Instance) (Request, e
 		return Request{}, err
 	}
 	r.Files, err = r.deriveFiles(rendered, &c.Spec)
-	if err != nil {
-		return Request{}, err
-	}
-	return r, r.addCertificate(env, &c.Spec)
+	return r, err
 }
 
 // setUser chooses the host's postgres_user. A cluster's own user can be given to a later cluster, and the daemon keeps
@@ -232,21 +223,4 @@ func (r Request) canUse(tls model.HostTLS) bool {
 	}
 	ofRoot := key.Sys().(*syscall.Stat_t).Uid == 0
 	return key.Mode()&0o077 == 0 || (ofRoot && key.Mode()&0o037 == 0)
-}
-
-// addCertificate replaces pgctl's certificate, which would expire within a month.
-func (r *Request) addCertificate(env feature.Env, spec *model.ClusterSpec) error {
-	if spec.HasOwnCertificate() {
-		return nil
-	}
-
-	ctx, cancel := context.WithTimeout(context.Background(), signingTimeout)
-	defer cancel()
-	chain, key, err := identity.LastingCertificate(ctx, env.Store.State(), env.Peers, r.Instance)
-	if err != nil || chain == nil {
-		return err
-	}
-	r.Files["tls/server.crt"] = string(chain)
-	r.Files["tls/server.key"] = string(key)
-	return nil
 }
