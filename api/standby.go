@@ -4,12 +4,14 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-// The keys of the secret with the credentials for spec.standby.standby_host. The last two are optional.
+// The keys of the secret with the credentials for spec.standby.standby_host. The last three are optional.
 const (
 	SourceUsernameKey = "username"
 	SourcePasswordKey = "password"
 	SourceSSLModeKey  = "sslmode" // as in libpq, except allow; the default is prefer
 	SourceCAKey       = "ca.crt"  // PEM; required by verify-ca and verify-full
+
+	SourceChannelBindingKey = "channel_binding" // require, or prefer, which is the default
 )
 
 // ImportRequest is the body of POST /v1/import-plan, which checks a source and changes nothing.

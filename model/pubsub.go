@@ -27,7 +27,7 @@ type Subscription struct {
 	Host           string `json:"host,omitempty"` // comma-separated, as in libpq
 	Port           string `json:"port,omitempty"` // one for all hosts or one for each; empty: 5432
 	SourceDatabase string `json:"sourceDatabase,omitempty"`
-	Secret         string `json:"secret,omitempty"` // has username and password, and optionally sslmode and ca.crt
+	Secret         string `json:"secret,omitempty"` // has username and password, and optionally TLS settings
 }
 
 // Addresses returns those of an outside publisher. It fails with CodeInvalid if Host or Port is malformed, or if the

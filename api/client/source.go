@@ -61,6 +61,9 @@ func ParseSource(dsn string) (source model.Standby, credentials map[string]strin
 	if mode != "" {
 		credentials[api.SourceSSLModeKey] = mode
 	}
+	if cfg.ChannelBinding == "require" {
+		credentials[api.SourceChannelBindingKey] = cfg.ChannelBinding
+	}
 
 	return model.Standby{Hosts: strings.Join(hosts, ","), Ports: strings.Join(ports, ",")}, credentials, nil
 }

@@ -17,6 +17,7 @@ func TestParseSource(t *testing.T) {
 		"postgres://dba@a,b":                         "a,b 5432 map[password:from-env username:dba]",
 		"postgres://dba@a:1,[::1]:2?sslmode=require": "a,::1 1,2 map[password:from-env sslmode:require username:dba]",
 		"host=a user=dba sslmode = 'disable'":        "a 5432 map[password:from-env sslmode:disable username:dba]",
+		"host=a user=dba channel_binding=require":    "map[channel_binding:require password:from-env username:dba]",
 		"postgres://dba:hunter2@a":                   "must not contain a password",
 		"postgres://dba@a?password=hunter2":          "must not contain a password",
 		"host=a password=hunter2":                    "must not contain a password",

@@ -94,7 +94,7 @@ func (s *followingSteps) route(ctx context.Context, task *node.Task) (route, err
 		return r, model.Errorf(model.CodeUnavailable, "the cluster has no standby leader")
 	}
 
-	r.login.SSLMode = "verify-ca"
+	r.login.SSLMode = string(task.Cluster.Spec.ServerProof(false)) // besides channel binding, if the secret demands that
 	r.login.CA, err = s.pg.Files().ReadFile(r.caFile)
 	return r, err
 }
@@ -112,7 +112,9 @@ func (s *followingSteps) conninfo(r route, addresses []model.Address, name strin
 		Name:     name,
 		Passfile: s.pg.SourceAccessFile(),
 		CA:       r.caFile,
-		Outside:  &config.Outside{User: r.login.User, SSLMode: r.login.SSLMode, Ports: ports},
+		Outside: &config.Outside{
+			User: r.login.User, SSLMode: r.login.SSLMode, Ports: ports, ChannelBinding: r.login.ChannelBinding,
+		},
 	}
 }
 

@@ -35,6 +35,8 @@ type Outside struct {
 	User    string
 	SSLMode string
 	Ports   []string // one for each element of Upstream.Host, which may be a comma-separated list
+
+	ChannelBinding bool // is required, and not only preferred
 }
 
 // adjust replaces the parameters that differ for such servers. Their passwords may be MD5 hashes, which rule out
@@ -45,6 +47,9 @@ func (o *Outside) adjust(pairs [][2]string) [][2]string {
 		"user":            o.User,
 		"sslmode":         o.SSLMode,
 		"channel_binding": "prefer",
+	}
+	if o.ChannelBinding {
+		values["channel_binding"] = "require"
 	}
 	for i, p := range pairs {
 		pairs[i][1] = cmp.Or(values[p[0]], p[1])

@@ -26,9 +26,8 @@ type Link struct {
 	Name     string // begins the names of those objects; it must begin with model.LinkPrefix
 	From, To Server
 
-	Feed             Server // how the subscriptions log in to From
-	FeedCA           string // path of the certificates of Feed.Login on the host of To, if there are any
-	FeedBindsChannel bool   // they require SCRAM with channel binding, from PostgreSQL 13 on
+	Feed   Server // how the subscriptions log in to From
+	FeedCA string // path of the certificates of Feed.Login on the host of To, if there are any
 
 	Databases    []string
 	AllDatabases bool // a further database on From breaks the link
@@ -194,8 +193,8 @@ func (l Link) subscribe(ctx context.Context, c *client, enable bool) error {
 	for _, name := range slices.Sorted(maps.Keys(formats)) {
 		more["options"] += " -c " + name + "=" + formats[name]
 	}
-	if l.FeedBindsChannel && c.major() >= 13 {
-		more["channel_binding"] = "require"
+	if c.major() < 13 { // its libpq may not know the parameter
+		more["channel_binding"] = ""
 	}
 	if len(l.Feed.Addresses) > 1 {
 		more["target_session_attrs"] = "primary"

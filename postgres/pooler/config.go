@@ -37,6 +37,8 @@ type Config struct {
 	// ServerHost and ServerPort locate the PostgreSQL instance to which all databases are routed.
 	ServerHost string
 	ServerPort int
+	// ServerProof is what that instance must show. PgBouncer has no channel binding.
+	ServerProof model.ServerProof
 	// SourceRanges are the addresses and CIDR blocks of the permitted clients, besides loopback. PostgreSQL sees only the
 	// pooler's address, so the pooler has to enforce them.
 	SourceRanges []string
@@ -69,7 +71,7 @@ func (c Config) ini(dir string, port int) string {
 	set("client_tls_cert_file", filepath.Join(dir, certFile))
 	set("client_tls_key_file", filepath.Join(dir, keyFile))
 	set("client_tls_ca_file", filepath.Join(dir, caFile)) // otherwise each reload parses the system's roots
-	set("server_tls_sslmode", "verify-ca")
+	set("server_tls_sslmode", c.ServerProof)
 	set("server_tls_ca_file", filepath.Join(dir, caFile))
 
 	set("pool_mode", c.Spec.Mode)

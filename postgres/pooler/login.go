@@ -1,7 +1,10 @@
 package pooler
 
 import (
+	"bytes"
 	"context"
+	"crypto/tls"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"net"
@@ -30,6 +33,8 @@ func (p Process) CheckLogin(ctx context.Context, address string, spec model.Pool
 	config.User = spec.User
 	config.Password = p.password(spec.User)
 	config.Database = database
+	config.RequireAuth = "scram-sha-256"
+	config.TLSConfig.VerifyConnection = p.verifyCertificate
 	config.DialFunc = (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(address)}}).DialContext
 
 	conn, err := session.Open(ctx, config, session.Pooler())
@@ -55,6 +60,15 @@ func (p Process) CheckLogin(ctx context.Context, address string, spec model.Pool
 		return fmt.Errorf("PgBouncer gets no answer from PostgreSQL: %w", ctx.Err())
 	}
 	return err
+}
+
+// verifyCertificate accepts only the certificate that WriteSecrets has stored.
+func (p Process) verifyCertificate(state tls.ConnectionState) error {
+	own, _ := pem.Decode(p.ReadFile(certFile))
+	if own == nil || !bytes.Equal(own.Bytes, state.PeerCertificates[0].Raw) {
+		return errors.New("the listener does not have the pooler's certificate")
+	}
+	return nil
 }
 
 // password returns what WriteSecrets has stored for user, or "".

@@ -37,8 +37,9 @@ func startPgBouncer(t *testing.T) (Process, Config) {
 
 	p := Process{Host: Host{RunDir: pgtest.TempDir(t), OSUser: "postgres"}, Port: testport.Reserve(t)}
 	c := Config{
-		Spec:    model.Pooler{Mode: model.PoolTransaction, User: "pooler", Schema: "pooler"},
-		Version: Version(t.Context()), Listen: "127.0.0.1", ServerHost: "127.0.0.1", ServerPort: 1,
+		ServerProof: model.ProofAddress,
+		Spec:        model.Pooler{Mode: model.PoolTransaction, User: "pooler", Schema: "pooler"},
+		Version:     Version(t.Context()), Listen: "127.0.0.1", ServerHost: "127.0.0.1", ServerPort: 1,
 	}
 	_, err = p.WriteSecrets(Secrets{User: "pooler", Password: "secret", Cert: cert, Key: key, CA: cert})
 	must(t, err)

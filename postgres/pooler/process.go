@@ -111,6 +111,10 @@ func (p Process) credential() (*syscall.Credential, error) {
 
 // WriteConfig writes the configuration files. They take effect with Start or Reload.
 func (p Process) WriteConfig(c Config) (changed bool, err error) {
+	// A cluster that returns to pgctl's CA keeps its own root for as long as an instance may serve its own certificate.
+	if bytes.Count(p.ReadFile(caFile), []byte("BEGIN CERTIFICATE")) > 1 {
+		c.ServerProof = model.ProofIssuer
+	}
 	return p.write(map[string][]byte{iniFile: []byte(c.ini(p.dir(), p.Port)), hbaFile: []byte(c.hba())})
 }
 

@@ -39,6 +39,12 @@ type Login struct {
 	ChannelBinding bool // refuse a server that does not prove with SCRAM that it knows the password
 }
 
+// ClusterLogin returns the login of one of pgctl's own roles in one of its clusters. It demands model.ProofBinding,
+// which needs no CA.
+func ClusterLogin(role, password string) Login {
+	return Login{User: role, Password: password, SSLMode: "require", ChannelBinding: true}
+}
+
 // String omits the password.
 func (l Login) String() string { return l.User }
 
@@ -50,6 +56,8 @@ func ParseLogin[V string | []byte](data map[string]V) (Login, error) {
 		SSLMode:  cmp.Or(string(data[api.SourceSSLModeKey]), "prefer"),
 		CA:       []byte(data[api.SourceCAKey]),
 	}
+	binding := cmp.Or(string(data[api.SourceChannelBindingKey]), "prefer")
+	l.ChannelBinding = binding == "require"
 
 	switch {
 	case l.User == "" || len(l.User) > 63 || l.Password == "" ||
@@ -59,6 +67,10 @@ func ParseLogin[V string | []byte](data map[string]V) (Login, error) {
 		return l, errors.New("the username is reserved for pgctl")
 	case !slices.Contains([]string{"disable", "prefer", "require", "verify-ca", "verify-full"}, l.SSLMode):
 		return l, errors.New("sslmode must be disable, prefer, require, verify-ca or verify-full")
+	case binding != "prefer" && binding != "require":
+		return l, errors.New("channel_binding must be prefer or require")
+	case l.ChannelBinding && l.SSLMode == "disable":
+		return l, errors.New("channel_binding require needs TLS, so sslmode must not be disable")
 	case l.verifies() != x509.NewCertPool().AppendCertsFromPEM(l.CA):
 		return l, errors.New("sslmode verify-ca or verify-full and a CA certificate in ca.crt must be given together")
 	}

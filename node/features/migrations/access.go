@@ -121,9 +121,7 @@ func (t *task) newLink(ctx context.Context, number uint64, from, to side) (logic
 	if to.cluster == nil {
 		role = config.FeedRole
 	}
-	// The subscriber's host may have no file with the CA. SCRAM's channel binding authenticates the publisher instead.
-	link.Feed.Login = source.Login{User: role, Password: passwords[role], SSLMode: "require"}
-	link.FeedBindsChannel = true
+	link.Feed.Login = source.ClusterLogin(role, passwords[role])
 	return link, nil
 }
 
@@ -141,13 +139,7 @@ func (t *task) selected() []string {
 func (t *task) server(ctx context.Context, s side, passwords map[string]string) (at logical.Server, err error) {
 	if s.cluster != nil {
 		at.Addresses = []model.Address{t.address(s, s.primary())}
-		at.Login = source.Login{User: config.MigrationRole, Password: passwords[config.MigrationRole], SSLMode: "verify-ca"}
-		if s.cluster.Spec.HasHostCertificates() { // see config.Upstream.WithAnyCertificate
-			at.Login.SSLMode = "require"
-			at.Login.ChannelBinding = true
-			return at, nil
-		}
-		at.Login.CA, err = t.pg.Files().ReadFile(t.pg.TLS().CA)
+		at.Login = source.ClusterLogin(config.MigrationRole, passwords[config.MigrationRole])
 	} else if t.migration.Kind == model.MigrationImport { // otherwise it is a follower that has been purged
 		at.Addresses, _ = t.cluster.Spec.Import.Source().Addresses() // the manifest was valid
 		at.Login, err = t.SourceLogin(ctx, t.cluster)

@@ -170,6 +170,7 @@ func (w *worker) config(v *view, target model.Instance) pooler.Config {
 		Address:      w.Address,
 		ServerHost:   v.hosts[target.Host].Address,
 		ServerPort:   v.cluster.Status.Port,
+		ServerProof:  v.cluster.Spec.ServerProof(false),
 		SourceRanges: slices.Clone(v.cluster.Spec.SourceRanges),
 	}
 	c.Spec.Instances = len(v.cluster.PoolerNeighbors(v.instances))

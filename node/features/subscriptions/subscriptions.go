@@ -147,9 +147,6 @@ func (a *Agent) resolve(
 	passwords, err := a.Passwords(ctx, s.Cluster)
 	p.Database = publisher.Spec.Publications[s.Publication].Database
 	p.Declared = publisher.Spec.Publications[s.Publication].Tables
-	// Channel binding proves that the server knows the password, whichever CA has signed its certificate.
-	p.Login = source.Login{
-		User: config.SubscriberRole, Password: passwords[config.SubscriberRole], SSLMode: "require", ChannelBinding: true,
-	}
+	p.Login = source.ClusterLogin(config.SubscriberRole, passwords[config.SubscriberRole])
 	return p, err
 }
