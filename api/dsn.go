@@ -113,6 +113,8 @@ type DSN struct {
 	Keywords string `json:"keywords,omitempty"` // keyword/value format; libpq and pgx only
 	// Service is the body of a section of pg_service.conf, one keyword=value per line; libpq only.
 	Service string `json:"service,omitempty"`
+	// ChannelBinding means that the string makes the server prove with SCRAM that it is this cluster.
+	ChannelBinding bool `json:"channelBinding,omitempty"`
 	// Warnings name the failovers that the driver will not follow with this string.
 	Warnings []string `json:"warnings,omitempty"`
 	Meta

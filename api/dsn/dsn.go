@@ -28,6 +28,8 @@ type Addresses struct {
 	Port  int
 	// TransactionPooling is set for a pooler that gives each transaction another session.
 	TransactionPooling bool
+	// SCRAM is set if the requested role is sure to log in with SCRAM; see [Login.UsesSCRAM].
+	SCRAM bool
 }
 
 // Build returns the connection string for a request. The error is a *model.Error: CodeInvalid for a bad request,
@@ -62,8 +64,10 @@ func Build(addresses Addresses, request api.DSNRequest) (api.DSN, error) {
 		hosts:              hosts,
 		port:               strconv.Itoa(addresses.Port),
 		transactionPooling: addresses.TransactionPooling,
+		scram:              addresses.SCRAM,
 	}
 	out.DSN = c.uri()
+	out.ChannelBinding = c.bindsChannel()
 	if c.Driver == api.DriverLibpq || c.Driver == api.DriverPgx {
 		out.Keywords = join(c.keywords(), " ", quoteKeyword)
 	}
@@ -177,6 +181,7 @@ type connection struct {
 	hosts              []string
 	port               string
 	transactionPooling bool
+	scram              bool
 }
 
 type parameter struct{ key, value string }

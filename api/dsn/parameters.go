@@ -56,11 +56,28 @@ func (c connection) selection(key, replica string) []parameter {
 	return []parameter{{key, "primary"}}
 }
 
+// tls returns the strongest demands on the server that the driver, the role and the path allow.
 func (c connection) tls() []parameter {
-	if c.RootCert == "" {
-		return []parameter{{"sslmode", "require"}}
+	list := []parameter{{"sslmode", "require"}}
+	if c.RootCert != "" {
+		list = []parameter{{"sslmode", "verify-full"}, {"sslrootcert", c.RootCert}}
 	}
-	return []parameter{{"sslmode", "verify-full"}, {"sslrootcert", c.RootCert}}
+
+	switch {
+	case c.bindsChannel() && c.Driver == api.DriverJDBC:
+		return append(list, parameter{"channelBinding", "require"})
+	case c.bindsChannel():
+		return append(list, parameter{"channel_binding", "require"})
+	case c.scram && (c.Driver == api.DriverPgx || c.Driver == api.DriverPostgresJS): // libpq before 16 rejects it
+		return append(list, parameter{"require_auth", "scram-sha-256"})
+	}
+	return list
+}
+
+// bindsChannel reports whether the string can require channel binding. PgBouncer and asyncpg lack it, and node-postgres
+// cannot insist on it.
+func (c connection) bindsChannel() bool {
+	return c.scram && !c.Pooler && c.Driver != api.DriverAsyncpg && c.Driver != api.DriverNodePostgres
 }
 
 // connectTimeout is in seconds and applies to each address.

@@ -16,6 +16,7 @@ import (
 	"github.com/pgctl/pgctl/api/client"
 	apilogin "github.com/pgctl/pgctl/api/login"
 	"github.com/pgctl/pgctl/model"
+	pgsession "github.com/pgctl/pgctl/postgres/session"
 )
 
 func targetFlags() []cli.Flag {
@@ -102,7 +103,45 @@ func (s *session) findLogin(
 	}
 
 	request.Database = conn.Database
-	return psqlLogin{dsn: conn.DSN, user: conn.User, password: password}, detail, nil
+	login = psqlLogin{dsn: conn.DSN, user: conn.User, password: password}
+	if !conn.ChannelBinding && request.RootCert == "" {
+		login, err = s.requireProof(ctx, cluster, detail.Cluster.Spec, *request, login)
+	}
+	return login, detail, err
+}
+
+// requireProof makes the server of a login that may not use SCRAM prove who it is. If it cannot, it gets no password.
+func (s *session) requireProof(
+	ctx context.Context, cluster string, spec model.ClusterSpec, request api.DSNRequest, login psqlLogin,
+) (psqlLogin, error) {
+	bound := login
+	bound.dsn += "&channel_binding=require"
+
+	failure := bound.try(ctx)
+	proof := spec.ServerProof(failure == nil || pgsession.IsTooManyConnections(failure))
+	if proof == model.ProofBinding {
+		return bound, nil
+	}
+	if proof == model.ProofIssuer && os.Getenv("PGSSLROOTCERT") == "" {
+		fmt.Fprintf(s.App.ErrWriter, "warning: the password is withheld, because a login with channel binding has failed "+
+			"and %s has its own certificate; set PGSSLROOTCERT to the root of that\n", cluster)
+		login.password = ""
+		return login, nil
+	}
+
+	cfg, err := clientConfig(s.Context)
+	if err != nil {
+		return login, err
+	}
+	request.RootCert = rootCertificateOf(cfg)
+	conn, err := s.api.DSN(ctx, cluster, request)
+	login.dsn = strings.Replace(conn.DSN, "sslmode=verify-full", "sslmode="+string(proof), 1)
+	return login, err
+}
+
+// rootCertificateOf returns the sslrootcert by which this client verifies PostgreSQL.
+func rootCertificateOf(cfg client.Config) string {
+	return cmp.Or(os.Getenv("PGSSLROOTCERT"), cfg.CA, "system")
 }
 
 // connectAsPerson adapts request to the person who is logged in, and returns the person's token. It returns "" for
@@ -123,7 +162,7 @@ func (s *session) connectAsPerson(ctx context.Context, request *api.DSNRequest) 
 	}
 
 	request.User = name
-	request.RootCert = cmp.Or(os.Getenv("PGSSLROOTCERT"), cfg.CA, "system")
+	request.RootCert = rootCertificateOf(cfg)
 	return cfg.TokenSource(ctx)
 }
 

@@ -31,14 +31,14 @@ func (l psqlLogin) environment() []string {
 	return append(all, prefix+l.password)
 }
 
-// findsNoConnection tries the login. It leaves all other failures for psql to report.
-func (l psqlLogin) findsNoConnection(ctx context.Context) bool {
+// try logs in and out again.
+func (l psqlLogin) try(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
 
 	config, err := pgx.ParseConfig(l.dsn)
 	if err != nil {
-		return false
+		return err
 	}
 	config.Password = l.password
 	config.ConnectTimeout = time.Second // per host; psql waits for a dead one again
@@ -46,7 +46,7 @@ func (l psqlLogin) findsNoConnection(ctx context.Context) bool {
 	if err == nil {
 		_ = conn.Close(ctx) // nothing is pending
 	}
-	return pgsession.IsTooManyConnections(err)
+	return err
 }
 
 // isCrowded reports whether the instance that request is for has just had no connection left for user. A test login
@@ -73,7 +73,7 @@ func (s *session) bypassConnectionLimits(
 	ctx context.Context, detail *api.ClusterDetail, request api.DSNRequest, login psqlLogin,
 ) psqlLogin {
 	const superuser = pgconfig.DefaultSuperuser
-	if !isCrowded(detail, request, login.user) && !login.findsNoConnection(ctx) {
+	if !isCrowded(detail, request, login.user) && !pgsession.IsTooManyConnections(login.try(ctx)) {
 		return login
 	}
 

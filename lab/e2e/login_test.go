@@ -155,7 +155,7 @@ func TestLoginAtIdentityProvider(t *testing.T) {
 	ann.await(t, "I am ann", whoAmI...)
 
 	token := ann.grant(t).Token
-	direct := parseURL(t, dsn(t, "club"))
+	direct := parseURL(t, strings.TrimSpace(mustRun(t, "dsn", "club", "--driver", "pgx", "--via", "hosts", "-U", "ann")))
 	direct.User = url.UserPassword("ann", token)
 	waitForResult(t, direct.String(), "SELECT current_user::text", "ann")
 	members.Store(`{"member": ["bob"]}`)

@@ -21,7 +21,7 @@ func TestPoolerAndUsersDatabases(t *testing.T) {
 	primary, host := primaryOf(t, pooled)
 	superuser := connectAsAgent(t, pooled, primary)
 	u := poolerURL(t, host)
-	checkPooledPasswordKinds(t, superuser, *u)
+	checkPooledPasswordKinds(t, superuser, host)
 	checkLookupIsRepaired(t, superuser, *u)
 	checkPoolerLeavesDatabases(t, superuser, *u)
 
@@ -35,14 +35,14 @@ func TestPoolerAndUsersDatabases(t *testing.T) {
 	waitForResult(t, u.String(), "current_user", "app")
 }
 
-func checkPooledPasswordKinds(t *testing.T, superuser *pgx.Conn, u url.URL) {
-	scram := u
-	scram.RawQuery += "&require_auth=scram-sha-256"
-	if _, err := queryText(t, scram.String(), "1"); err != nil {
-		t.Errorf("a role with a SCRAM secret: %v", err)
+func checkPooledPasswordKinds(t *testing.T, superuser *pgx.Conn, host string) {
+	u := poolerURL(t, host)
+	if _, err := queryText(t, u.String(), "1"); err != nil || u.Query().Get("require_auth") != "scram-sha-256" {
+		t.Errorf("a role with a SCRAM secret, with %s: %v", u.RawQuery, err)
 	}
 	mustExec(t, superuser, `set password_encryption = md5; create role legacy login password 'old';
 		reset password_encryption; create role blank login`)
+	u = poolerURL(t, host, "-U", "legacy")
 	u.User = url.UserPassword("legacy", "old")
 	if _, err := queryText(t, u.String(), "1"); err != nil {
 		t.Errorf("a role with an MD5 hash: %v", err)

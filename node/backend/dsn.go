@@ -8,6 +8,7 @@ import (
 	"github.com/pgctl/pgctl/api/dsn"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/pamoauth"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -30,12 +31,24 @@ func (h *handlers) getDSN(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	addresses.SCRAM = loginOf(view.State, c, request.Target).UsesSCRAM()
 	out, err := dsn.Build(addresses, request)
 	if err != nil {
 		return err
 	}
 	out.Meta = view.Meta
 	return server.WriteJSON(w, out.Meta, out)
+}
+
+// loginOf describes how a role logs in. The passwords of a standby cluster are those of its source.
+func loginOf(state *raftstore.State, c *model.Cluster, target api.Target) dsn.Login {
+	_, stored := state.Secret(model.BaseName(c.Name), target.User)
+	return dsn.Login{
+		Target:  target,
+		HBA:     c.Spec.HBA,
+		Tokens:  pamoauth.ConfigFrom(state.SettingValue).Enabled(),
+		Managed: stored && (!c.Spec.Standby.Enabled() || state.HasSourcePassword(c, target.User)),
+	}
 }
 
 // serviceAddresses returns all addresses of the service that request selects.

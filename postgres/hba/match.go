@@ -112,6 +112,13 @@ func (r Rule) isForOwnMachine() bool {
 	return base.IsLoopback() && bits >= loopbackBits
 }
 
+// MatchesOverTLS tells whether r decides on the TLS clients of a role and database at r's addresses. It returns Maybe
+// like [Rules.Admits].
+func (r Rule) MatchesOverTLS(role, database string) Answer {
+	a := Attempt{Role: role, Database: database, Address: netip.IPv6Unspecified(), TLS: true}
+	return min(a.matchType(r.Type), matchAny(r.Databases, a.matchDatabase), matchAny(r.Roles, a.matchRole))
+}
+
 func (a Attempt) match(r Rule) Answer {
 	matches := min(a.matchType(r.Type), matchAny(r.Databases, a.matchDatabase), matchAny(r.Roles, a.matchRole))
 	if r.Type == "local" {

@@ -213,11 +213,10 @@ func (d *demo) await(ctx context.Context, what string, done func(context.Context
 
 // dsn returns a multi-host read-write connection string that includes the password.
 func (d *demo) dsn(ctx context.Context) (string, error) {
-	var endpoints api.Endpoints
+	target := api.Target{User: demoUser, Database: demoDatabase}
 	var password api.Password
 	err := d.await(ctx, "the endpoints are ready", func(ctx context.Context) (ready bool, now string, err error) {
-		target := api.Target{User: demoUser, Database: demoDatabase}
-		endpoints, err = d.api.Endpoints(ctx, demoCluster, target, client.ReadOptions{})
+		endpoints, err := d.api.Endpoints(ctx, demoCluster, target, client.ReadOptions{})
 		if err != nil {
 			return false, "", err
 		}
@@ -228,9 +227,14 @@ func (d *demo) dsn(ctx context.Context) (string, error) {
 		return "", err
 	}
 
-	d.progress("==> pgctl dsn %s: %s", demoCluster, endpoints.ReadWrite.URI)
+	conn, err := d.api.DSN(ctx, demoCluster, api.DSNRequest{Target: target, Driver: api.DriverPgx, Via: api.ViaHosts})
+	if err != nil {
+		return "", err
+	}
+
+	d.progress("==> pgctl dsn %s: %s", demoCluster, conn.DSN)
 	quoted := strings.NewReplacer(`\`, `\\`, `'`, `\'`).Replace(password.Password)
-	return endpoints.ReadWrite.Keywords + " password='" + quoted + "'", nil
+	return conn.Keywords + " password='" + quoted + "'", nil
 }
 
 // killPrimary kills the primary's host under load, waits for writes to resume and stops the writer.
