@@ -144,6 +144,10 @@ func describeObstacle(err error) string {
 func (k *readinessKeeper) tryLogins(ctx context.Context, task *node.Task, files string) {
 	previous := k.logins
 	k.logins = map[model.Incarnation]*loginTrial{}
+	if task.View.Leadership.Phase == model.Following { // its data has no replication role of its own yet
+		return
+	}
+
 	var due []func()
 	for _, m := range task.View.Members {
 		mayLead := m.Desired == model.DesiredRunning && task.Cluster.Spec.Tags[m.Name].Promotable()
