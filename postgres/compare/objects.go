@@ -74,6 +74,10 @@ func (c objectClass) query() string {
 			and not exists (select from pg_class where oid = o.relation and relpersistence = 't')`
 }
 
+// AttributeSQL is the row a of pg_attribute as jsonb. It leaves out attmissingval, for which to_jsonb would call a cast
+// that the owner of its type has defined.
+const AttributeSQL = `to_jsonb(jsonb_populate_record(a, '{"attmissingval": null}'))`
+
 // relationClasses covers all of pg_class, and what belongs to a relation.
 func relationClasses() []objectClass {
 	return []objectClass{{
@@ -115,7 +119,7 @@ func relationClasses() []objectClass {
 		properties: `'type', format_type(atttypid, atttypmod), 'NOT NULL', attnotnull, 'identity', attidentity,
 			'collation', ` + identitySQL("pg_collation", "nullif(attcollation, typcollation)") + `,
 			'default', pg_get_expr(adbin, adrelid, true), 'generation', attgenerated,
-			'storage', nullif(attstorage, typstorage), 'compression', to_jsonb(a)->>'attcompression',
+			'storage', nullif(attstorage, typstorage), 'compression', ` + AttributeSQL + `->>'attcompression',
 			'statistics target', nullif(attstattarget, -1), 'options', ` + sortedSQL("attfdwoptions") + `,
 			'parameters', ` + sortedSQL("array(select p from unnest(attoptions) p where p !~ '^pg_attver=')"),
 	}, {

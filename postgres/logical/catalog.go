@@ -149,7 +149,7 @@ var definitions = [][2]string{
 			"relreplident, relpartbound, relispopulated, relam", "r",
 	},
 	{
-		"case when atthasdef then (to_jsonb(a) - 'atthasmissing' - 'attmissingval')::text " +
+		"case when atthasdef then (" + compare.AttributeSQL + " - 'atthasmissing' - 'attmissingval')::text " +
 			"else concat_ws(' ', attrelid, attnum, a.xmin) end",
 		"pg_attribute a join r on r.oid = attrelid where attnum > 0 and relkind <> 'S'",
 	},

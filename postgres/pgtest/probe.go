@@ -40,6 +40,12 @@ const ProbeSchema = `
 	create function public.takes(public.watched[] default '{1}') returns int language sql as 'select 1';
 	create table public.typed (id int primary key, w public.watched, ws public.watched[] default '{1}');
 
+	-- The catalog keeps the default of a column that is added later as a value of its type.
+	create type public.mood as enum ('calm');
+	create function public.as_json(public.mood) returns json language sql as $$ select to_json(public.who('cast')) $$;
+	create cast (public.mood as json) with function public.as_json(public.mood);
+	alter table public.typed add mood public.mood default 'calm';
+
 	create table public.checked (id int primary key check (public.who('check') < id),
 		filled int default public.who('default'),
 		derived int generated always as (id + public.who('generated')) stored);
@@ -95,7 +101,8 @@ func CheckProbes(t testing.TB, log string) (places []string) {
 	called := map[string]bool{}
 	wrong := map[string]bool{}
 	for _, m := range probeLine.FindAllStringSubmatch(log, -1) {
-		line, place, user, state := m[0], m[1], m[2], m[3]
+		line, place := m[0], m[1]
+		user, state := m[2], m[3]
 		called[place] = true
 		if user != ProbeOwner || state != "confined" {
 			wrong[line] = true
