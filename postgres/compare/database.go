@@ -101,18 +101,18 @@ func (d *databaseRun) compareRows(ctx context.Context) error {
 	common := CommonTables(tables[0], tables[1])
 	for n, t := range common {
 		d.step(fmt.Sprintf("table %d of %d, %s (%s)", n+1, len(common), Unquote(t.Name), model.FormatBytes(t.Bytes)))
-		digests, err := readBoth(ctx, d.sessions, t.Digest)
+		digests, isPartial, err := d.sessions.digests(ctx, t)
 		if err != nil && (d.sessions.isLost() || ctx.Err() != nil) {
 			return err
 		}
 		if err != nil {
 			d.fail(d.object(t.Kind, Unquote(t.Name)), err)
-			continue
+		} else {
+			d.report.Tables++
+			d.report.Rows += digests[0].Rows
 		}
 
-		d.report.Tables++
-		d.report.Rows += digests[0].Rows
-		if digests[0] != digests[1] {
+		if (err == nil || isPartial) && digests[0] != digests[1] {
 			d.add(t.Difference(d.names[0], digests[0], digests[1]))
 		}
 	}

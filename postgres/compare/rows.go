@@ -83,6 +83,7 @@ func checksumSQL(text string) string {
 }
 
 // Digest reads all rows of t, without those of its children, or returns the error of its query. The server sends none.
+// The query runs code of the table's owner, so the session must have no more rights than that role.
 func (t Table) Digest(ctx context.Context, conn *pgx.Conn) (d Digest, err error) {
 	err = conn.QueryRow(ctx, t.DigestSQL()).Scan(&d.Rows, &d.Checksum)
 	return d, err
@@ -111,9 +112,11 @@ type Sequences map[string]string
 
 // ReadSequences returns all sequences that the session may read, or the error of a query.
 func ReadSequences(ctx context.Context, conn *pgx.Conn) (Sequences, error) {
-	type sequence struct{ Name, State string }
+	type sequence struct{ Name, State, Source string }
 	all, err := collect[sequence](ctx, conn, `select c.oid::regclass::text,
-			coalesce(pg_sequence_last_value(c.oid)::text || ', true', '')
+			coalesce(pg_sequence_last_value(c.oid)::text || ', true', ''),
+			case when current_setting('server_version_num')::int < 180000 then c.oid::regclass::text
+				else format('pg_get_sequence_data(%s::oid)', c.oid) end
 		from pg_class c where c.relkind = 'S' and `+permanentSQL+` and `+readableSQL)
 
 	states := Sequences{}
@@ -122,7 +125,7 @@ func ReadSequences(ctx context.Context, conn *pgx.Conn) (Sequences, error) {
 		states[s.Name] = s.State
 		if s.State == "" {
 			const state = "concat(last_value, ', ', is_called::text)"
-			unused = append(unused, "select "+session.Literal(s.Name)+", "+state+" from "+s.Name)
+			unused = append(unused, "select "+session.Literal(s.Name)+", "+state+", '' from "+s.Source)
 		}
 	}
 

@@ -200,6 +200,7 @@ func Migration(application string) Profile {
 // Comparison is like Outside, for a command that reads whole databases. It only waits half a minute for a lock.
 func Comparison(application string) Profile {
 	p := Outside(application).With(Comparable()).With(Settings{
+		"constraint_exclusion":          "off", // or the planner evaluates the constraints that a table has inherited
 		"default_transaction_read_only": "on",
 		"lock_timeout":                  "30s",
 		"statement_timeout":             "0",
