@@ -162,7 +162,7 @@ func (s Subscription) Apply(ctx context.Context, conn *pgx.Conn) (sample Sample,
 	}
 
 	if change || slices.ContainsFunc(targets, func(t target) bool { return !t.Granted }) {
-		if _, err := roles.Apply(ctx, conn, s.owner(targets)); err != nil {
+		if err := s.authorize(ctx, conn, targets); err != nil {
 			return sample, nil, err
 		}
 	}
@@ -212,6 +212,39 @@ func (s Subscription) configure(ctx context.Context, conn *pgx.Conn) error {
 	redirect := alter + " connection " + session.Literal(s.From.conninfo())
 	_, err := run(ctx, conn, redirect, alter+" set (synchronous_commit = on)")
 	return err
+}
+
+// mixedOwnersSQL lists the roles whose rights the role $1 has or would get with $2, if the code of one of them could
+// gain by that.
+const mixedOwnersSQL = `with owners as (select rolname, rolsuper from pg_roles
+		where rolname = any ($2::text[]) or oid in (select roleid from pg_auth_members where member = to_regrole($1)))
+	select rolname::text from owners where (select count(*) > 1 and not bool_and(rolsuper) from owners) order by 1`
+
+// authorize lets config.ApplyRole write to the targets. Before switchesUserMajor, the code of each owner runs with the
+// rights of all. It then leaves the grant to a superuser, and returns an error that asks for it.
+func (s Subscription) authorize(ctx context.Context, conn *pgx.Conn, targets []target) error {
+	first := slices.IndexFunc(targets, func(t target) bool { return !t.Granted })
+	if s.Major >= switchesUserMajor || first < 0 {
+		_, err := roles.Apply(ctx, conn, s.owner(nil))
+		return err
+	}
+
+	spec := s.owner(targets)
+	mixed, err := column[string](ctx, conn, mixedOwnersSQL, config.ApplyRole, spec.MemberOf[config.ApplyRole])
+	if err != nil {
+		return err
+	}
+	if len(mixed) > 0 {
+		spec = s.owner(nil)
+	}
+	if _, err := roles.Apply(ctx, conn, spec); err != nil || len(mixed) == 0 {
+		return err
+	}
+
+	t := targets[first]
+	return fmt.Errorf("table %s needs consent: on PostgreSQL %d, the roles %s would get each other's rights; "+
+		"to accept that, run as a superuser: GRANT %s TO %s",
+		t.Name, s.Major, strings.Join(mixed, ", "), session.Quote(t.Owner), config.ApplyRole)
 }
 
 // owner describes config.ApplyRole. Where the triggers of tables run as it, it has only the rights of their owners.
