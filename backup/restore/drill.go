@@ -3,6 +3,7 @@ package restore
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os/exec"
 	"path/filepath"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/collation"
 	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/session"
 )
 
 // foundCorruption is the exit status of pg_amcheck if a relation has failed its check.
@@ -147,6 +149,10 @@ func (a *attempt) drill(ctx context.Context, job Drill) (result drillResult, err
 // this host's collations says nothing about the backup: a restored primary rebuilds it.
 func (p replayer) amcheck(ctx context.Context, s *server, notes []string) ([]string, error) {
 	p.report(datacopy.Progress{Step: "running pg_amcheck"})
+	if err := s.secureAmcheck(ctx); err != nil {
+		return nil, fmt.Errorf("failed to prepare for pg_amcheck: %w", err)
+	}
+
 	args := []string{"--all", "--install-missing", "-h", s.dir, "-U", config.AgentRole}
 	failure := p.runTool(ctx, "pg_amcheck", args...)
 	if failure == nil {
@@ -165,4 +171,32 @@ func (p replayer) amcheck(ctx context.Context, s *server, notes []string) ([]str
 	note := "only the tables have passed pg_amcheck; the indexes were built with other collation versions than this " +
 		"host's " + libraries
 	return append(notes, note), p.runTool(ctx, "pg_amcheck", append(args, "--no-dependent-indexes")...)
+}
+
+// secureAmcheck moves the extension to where pg_amcheck would install it, since a superuser must not call functions in
+// a schema that a lesser role can write to.
+func (s *server) secureAmcheck(ctx context.Context) error {
+	const misplacedSQL = `select exists (select from pg_extension
+		where extname = 'amcheck' and extnamespace <> 'pg_catalog'::regnamespace)`
+	databases, err := s.rawDatabaseNames(ctx)
+	if err != nil {
+		return err
+	}
+
+	for _, database := range databases {
+		conn, err := s.open(ctx, database, session.Inspection())
+		if err != nil {
+			continue // pg_amcheck will report it
+		}
+
+		var misplaced bool
+		err = conn.QueryRow(ctx, misplacedSQL).Scan(&misplaced)
+		if misplaced {
+			_, err = conn.Exec(ctx, "alter extension amcheck set schema pg_catalog")
+		}
+		if err := errors.Join(err, conn.Close(ctx)); err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -41,7 +41,7 @@ func (p replayer) mask(ctx context.Context, s *server, post PostRestore) (notes 
 	}
 
 	p.report(datacopy.Progress{Step: "renewing statistics and materialized views"})
-	databases, err := s.sharedQuery(ctx, "select datname::text from pg_database where datallowconn and datconnlimit <> -2")
+	databases, err := s.sharedQuery(ctx, openDatabasesSQL)
 	if err != nil {
 		return nil, err
 	}

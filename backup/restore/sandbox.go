@@ -62,6 +62,22 @@ func (s *server) detach(ctx context.Context, post PostRestore) (err error) {
 	}.Adopt(ctx, conn)
 }
 
+// openDatabasesSQL lists the databases that admit a session.
+const openDatabasesSQL = "select datname::text from pg_database where datallowconn and datconnlimit <> -2"
+
+// rawDatabaseNames returns the result of openDatabasesSQL, whatever the encodings of the names are.
+func (s *server) rawDatabaseNames(ctx context.Context) (names []string, err error) {
+	conn, err := s.sharedSession(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	if _, err = conn.Exec(ctx, "set client_encoding = SQL_ASCII"); err == nil {
+		err = conn.QueryRow(ctx, "select array("+openDatabasesSQL+")").Scan(&names)
+	}
+	return names, errors.Join(err, conn.Close(ctx))
+}
+
 // sharedSession is like session, for work on the shared catalogs.
 func (s *server) sharedSession(ctx context.Context) (*pgx.Conn, error) {
 	if !s.partial {
@@ -79,11 +95,15 @@ func (s *server) conninfo() string {
 
 // session connects as a superuser, without the defaults of the database and without firing triggers.
 func (s *server) session(ctx context.Context, database string) (*pgx.Conn, error) {
+	return s.open(ctx, database, session.Sandbox())
+}
+
+func (s *server) open(ctx context.Context, database string, profile session.Profile) (*pgx.Conn, error) {
 	settings, err := pgx.ParseConfig(fmt.Sprintf("host=%s port=5432 user=%s", s.dir, config.AgentRole))
 	if err != nil {
 		return nil, err
 	}
 
 	settings.Database = database
-	return session.Open(ctx, settings, session.Sandbox())
+	return session.Open(ctx, settings, profile)
 }
