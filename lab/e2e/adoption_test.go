@@ -3,6 +3,7 @@ package e2e
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -27,6 +28,11 @@ func TestReleaseAndAdopt(t *testing.T) {
 	if out, err := runCLI("", "show", "shop"); err == nil {
 		t.Fatalf("pgctl has the cluster after a release and a dry run:\n%s", out)
 	}
+
+	eventually(t, "the dry run is audited", func() (bool, string) {
+		out := mustRun(t, "events", "--audit")
+		return strings.Contains(out, "/adoptions"), out
+	})
 
 	mustRun(t, append(adopt, "--yes")...)
 	execAt(t, application, "insert into owners values ('pgctl')")

@@ -20,6 +20,7 @@ func TestClustersShareAChosenPort(t *testing.T) {
 	mustRun(t, "system", "setting", "set", "patroni.port.offset", "0")
 	occupyPorts(t, "dev-1", "5432", "15432")
 	sockets := filepath.Join(pgtest.TempDir(t), "postgresql") // missing, as after a reboot
+	pgtest.Chown(t, filepath.Dir(sockets))
 	apply(t, manifest("shop", 2, "pgctl: {"+ports+"}")+"---\n"+
 		manifest("blog", 1, "pgctl: {"+ports+", socketDirectories: ["+sockets+"]}"))
 	waitHealthy(t, "shop", 1)

@@ -13,6 +13,11 @@ import (
 // identMap is the pg_ident map from the daemon's OS users to AgentRole and RescueRole.
 const identMap = "pgctl"
 
+// AgentMapping returns the line of pg_ident.conf that admits an OS user as AgentRole or RescueRole.
+func AgentMapping(user, role string) string {
+	return identMap + " " + hba.Quote(user) + " " + role + "\n"
+}
+
 // ident renders pg_ident.conf. Only an open instance gets the user's lines: a PostgreSQL that starts with one invalid
 // regular expression loads no map at all, which would lock out the agent.
 func (s Settings) ident() (string, error) {
@@ -24,7 +29,7 @@ func (s Settings) ident() (string, error) {
 	text := "# Written by pgctl; changes here are overwritten.\n"
 	for _, u := range users {
 		for _, role := range []string{AgentRole, RescueRole} {
-			text += identMap + " " + hba.Quote(u) + " " + role + "\n"
+			text += AgentMapping(u, role)
 		}
 	}
 

@@ -2,6 +2,7 @@ package control
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -28,7 +29,11 @@ func (i *Instance) MoveIn(ctx context.Context, owner *model.FormerOwner, m model
 			return false, fmt.Errorf("move %s: %w", m.DataDir, err)
 		}
 	}
-	if err := userfs.Own.SyncDirs(i.Dir(), filepath.Dir(m.DataDir)); err != nil {
+	if err := i.checkMovedIn(m); err != nil {
+		return false, err
+	}
+	sync := func(from string) error { return userfs.Own.SyncDirs(i.Dir(), filepath.Dir(from)) }
+	if err := userfs.PinRealPath(m.DataDir, sync); err != nil {
 		return false, err
 	}
 
@@ -42,8 +47,26 @@ func (i *Instance) MoveIn(ctx context.Context, owner *model.FormerOwner, m model
 	return true, i.writeMarker(i.PGData())
 }
 
+// checkMovedIn sets aside what the user has put in the place of the data between the check and the rename. The daemon
+// relies on PGData being a directory of that user.
+func (i *Instance) checkMovedIn(m model.Member) error {
+	info, err := userfs.Own.Lstat(i.PGData())
+	if err != nil || i.isOwnDir(info) {
+		return err
+	}
+
+	aside := i.PGData() + ".refused-" + rand.Text()[:8]
+	if err := userfs.Own.Rename(i.PGData(), aside); err != nil {
+		return err
+	}
+	return model.Errorf(model.CodeRefused, "%s was replaced while it was being moved", m.DataDir).
+		WithHint("what had taken its place is now %s", aside)
+}
+
+func (i *Instance) isOwnDir(info fs.FileInfo) bool { return info.IsDir() && ownerOf(info).UID == i.uid }
+
 func (i *Instance) checkStopped(ctx context.Context, owner *model.FormerOwner, m model.Member) error {
-	info, err := userfs.Own.Lstat(m.DataDir)
+	info, err := i.Files().Lstat(m.DataDir)
 	if err != nil {
 		return err
 	}
@@ -55,7 +78,7 @@ func (i *Instance) checkStopped(ctx context.Context, owner *model.FormerOwner, m
 	}
 
 	_, _, _, running := i.Processes.Find(m.DataDir)
-	isSame := info.IsDir() && ownerOf(info).UID == i.uid && data.SystemID == owner.SystemID
+	isSame := i.isOwnDir(info) && data.SystemID == owner.SystemID
 	if running || !isSame || !data.Clean() || data.Checkpoint != m.Checkpoint {
 		return model.Errorf(model.CodeRefused, "%s was started or replaced after the adoption had stopped it", m.DataDir).
 			WithHint("it was not modified; stop it and move it away, and %s is copied from another instance", i.Name)

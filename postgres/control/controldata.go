@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"os/exec"
 	"path/filepath"
+	"syscall"
 	"time"
 
 	"github.com/pgctl/pgctl/postgres/pgdata"
 	"github.com/pgctl/pgctl/postgres/wal"
+	"github.com/pgctl/pgctl/system/process"
 	"github.com/pgctl/pgctl/system/userfs"
 )
 
@@ -25,13 +27,24 @@ func (h *Handle) ControlData(ctx context.Context) (wal.ControlData, error) {
 // ReadControlData is like [Handle.ControlData] for a data directory of the calling user that belongs to no instance.
 // bin has the programs of its major version; without it, a newer layout is an error.
 func ReadControlData(ctx context.Context, bin, pgdata string) (wal.ControlData, error) {
-	return readControlData(ctx, userfs.Own, pgdata, func(ctx context.Context) (string, error) {
+	return ReadControlDataAs(ctx, nil, bin, pgdata)
+}
+
+// ReadControlDataAs is like ReadControlData with the permissions of user, for whom nil stands for the calling one.
+func ReadControlDataAs(ctx context.Context, user *syscall.Credential, bin, pgdata string) (wal.ControlData, error) {
+	return readControlData(ctx, userfs.As(user), pgdata, func(ctx context.Context) (string, error) {
 		if bin == "" { // one in PATH may be of another version, and would print wrong values
 			return "", errors.New("upgrade pgctl")
 		}
 		cmd := exec.CommandContext(ctx, filepath.Join(bin, "pg_controldata"), "-D", pgdata)
 		cmd.Env = []string{"LC_ALL=C"}
-		out, err := cmd.Output()
+		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: user}
+
+		var out []byte
+		err := process.WithoutNewPrivileges(func() (err error) {
+			out, err = cmd.Output()
+			return err
+		})
 		return string(out), err
 	})
 }

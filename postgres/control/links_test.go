@@ -79,6 +79,36 @@ func TestPlantedLinks(t *testing.T) {
 	}
 }
 
+// The user has replaced the member's directory between the check and the rename.
+func TestMoveInKeepsNoLink(t *testing.T) {
+	c := newCluster(t, pgtest.Oldest(t))
+	n := c.node(0)
+	n.must(os.Symlink(c.dir, n.PGData()))
+
+	_, err := n.MoveIn(c.ctx, &model.FormerOwner{}, model.Member{DataDir: c.dir + "/main"})
+	if _, statErr := os.Lstat(n.PGData()); model.CodeOf(err) != model.CodeRefused || statErr == nil {
+		t.Errorf("got %v, and for the link %v", err, statErr)
+	}
+}
+
+func TestSocketDirectoryBehindALink(t *testing.T) {
+	if os.Getuid() != 0 {
+		t.Skip("needs root to run PostgreSQL as another user")
+	}
+	c := newCluster(t, pgtest.Oldest(t))
+	n := c.node(0)
+	c.startPrimary(n)
+	n.must(n.KillAll(c.ctx))
+
+	link := filepath.Join(n.Dir(), "log", "link")
+	n.must(os.Symlink(c.dir, link))
+	n.MoreSockets = func() []string { return []string{link + "/sockets"} }
+	err := n.Start(c.ctx)
+	if _, statErr := os.Lstat(c.dir + "/sockets"); !errors.Is(err, fs.ErrPermission) || statErr == nil {
+		t.Errorf("got %v, and for the directory %v", err, statErr)
+	}
+}
+
 func errorOf[T any](_ T, err error) error { return err }
 
 func TestLinkInWorkDirKillsNoOtherInstance(t *testing.T) {

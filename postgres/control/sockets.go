@@ -7,6 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
+
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // prepareSockets creates the socket directories that a reboot has removed, and removes the lock files that this
@@ -33,11 +35,19 @@ func (i *Instance) prepareSockets() error {
 	return nil
 }
 
-// createSocketDir leaves an existing directory as it is, because other servers may use it.
+// createSocketDir leaves an existing directory as it is, because other servers may use it. An adopted server
+// has named dir itself, so root creates it only where no other user can redirect it.
 //
-//nolint:forbidigo // an admin has named dir, and no link is followed in its place
+//nolint:forbidigo // see above
 func (i *Instance) createSocketDir(dir string) error {
 	const mode = 0o755
+	if dir != i.Sockets() && !userfs.OnlyRootControls(filepath.Dir(dir)) {
+		if err := i.Files().MkdirWithMode(dir, mode); !errors.Is(err, fs.ErrExist) {
+			return err
+		}
+		return nil
+	}
+
 	if err := os.Mkdir(dir, mode); errors.Is(err, fs.ErrExist) {
 		return nil
 	} else if err != nil {

@@ -98,7 +98,7 @@ func (p *Patroni) Get(ctx context.Context, path string, document any) error {
 func (p *Patroni) transport() (*http.Transport, error) {
 	//nolint:gosec // the request has no secret, and goes to a local address that the certificate need not name
 	config := &tls.Config{InsecureSkipVerify: true}
-	transport := &http.Transport{TLSClientConfig: config, DisableKeepAlives: true}
+	transport := &http.Transport{TLSClientConfig: config, DisableKeepAlives: true, DialContext: p.User.Files().Dial}
 	if p.API.ClientCert == "" {
 		return transport, nil
 	}

@@ -6,26 +6,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"net"
-	"os"
 	"os/user"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/jackc/pgpassfile"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
-	"golang.org/x/sys/unix"
 
-	"github.com/pgctl/pgctl/internal/panics"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/session"
-	"github.com/pgctl/pgctl/system/process"
 )
 
 // A login is one way in which a server may admit its superuser.
@@ -34,48 +27,44 @@ type login struct {
 	role, password         string
 }
 
-// Connect opens a superuser's session with the server that runs in dataDir: as the directory's owner over its socket,
-// or with the password that p or the owner's .pgpass has. p may be nil. Statements time out after a minute, and commits
+// Connect opens a superuser's session with the user's server in dataDir: by peer authentication over its socket, or
+// with the password that p or the user's .pgpass has. p may be nil. Statements time out after a minute, and commits
 // wait for no standby.
 //
 // It returns model.CodeUnavailable if the server does not run, and otherwise the errors of all attempts.
-func Connect(ctx context.Context, dataDir string, p *Patroni, database string) (*pgx.Conn, error) {
-	if _, _, _, running := (process.Local{}).Find(dataDir); !running { // another server may have its port by now
+func (u User) Connect(ctx context.Context, dataDir string, p *Patroni, database string) (*pgx.Conn, error) {
+	if _, _, _, running := u.Postmaster(dataDir); !running { // another server may have its port by now
 		return nil, model.Errorf(model.CodeUnavailable, "PostgreSQL is not running in %s", dataDir)
 	}
-	owner, err := OwnerOf(dataDir)
-	if err != nil {
-		return nil, err
-	}
-	pidFile, err := ReadFile(owner, filepath.Join(dataDir, "postmaster.pid"))
+	pidFile, err := u.ReadFile(filepath.Join(dataDir, "postmaster.pid"))
 	if err != nil {
 		return nil, err
 	}
 
 	roles := []string{config.DefaultSuperuser}
 	passwords := &pgpassfile.Passfile{}
-	if account, err := user.LookupId(fmt.Sprint(owner)); err == nil {
+	if account, err := user.LookupId(fmt.Sprint(u.ID())); err == nil {
 		roles = append(roles, account.Username)
-		passwords = readPassfile(owner, account.HomeDir)
+		passwords = u.readPassfile(account.HomeDir)
 	}
-	roles = append(roles, config.AgentRole) // the only one that a server released from a playground admits by peer
+	roles = append(roles, config.AgentRole) // the only one that a released server may admit by peer
 
 	failures := fmt.Errorf("cannot log in as a superuser to the server in %s", dataDir)
-	for _, l := range logins(RealPath(dataDir), string(pidFile), slices.Compact(roles), p) {
+	for _, l := range logins(u.Files().RealPath(dataDir), string(pidFile), slices.Compact(roles), p) {
 		l.password = cmp.Or(l.password, passwords.FindPassword("localhost", l.port, database, l.role))
-		conn, err := l.open(ctx, owner, database)
+		conn, err := l.open(ctx, u, database)
 		if err == nil {
 			return conn, nil
 		}
 		failures = fmt.Errorf("%w; %w", failures, err)
 	}
 	return nil, model.Errorf(model.CodeRefused, "%w", failures).
-		WithHint("admit the superuser by peer, or put its password for localhost into ~/.pgpass of the directory's owner")
+		WithHint("admit the superuser by peer, or put its password for localhost into ~/.pgpass of the host's postgres_user")
 }
 
-// readPassfile returns a user's .pgpass, which is empty if it cannot be read.
-func readPassfile(uid uint32, home string) *pgpassfile.Passfile {
-	text, _ := ReadFile(uid, filepath.Join(home, ".pgpass"))
+// readPassfile returns the user's .pgpass, which is empty if it cannot be read.
+func (u User) readPassfile(home string) *pgpassfile.Passfile {
+	text, _ := u.ReadFile(filepath.Join(home, ".pgpass"))
 	passwords, err := pgpassfile.ParsePassfile(bytes.NewReader(text))
 	if err != nil {
 		return &pgpassfile.Passfile{}
@@ -113,7 +102,7 @@ func logins(dataDir, pidFile string, roles []string, p *Patroni) (all []login) {
 	return all
 }
 
-func (l login) open(ctx context.Context, owner uint32, database string) (*pgx.Conn, error) {
+func (l login) open(ctx context.Context, u User, database string) (*pgx.Conn, error) {
 	mode := "prefer"
 	if l.network == "unix" {
 		mode = "disable"
@@ -130,10 +119,7 @@ func (l login) open(ctx context.Context, owner uint32, database string) (*pgx.Co
 	cfg.ConnectTimeout = requestTimeout
 	cfg.DefaultQueryExecMode = pgx.QueryExecModeSimpleProtocol
 	cfg.DialFunc = func(ctx context.Context, _, _ string) (net.Conn, error) {
-		if l.network == "unix" && int(owner) != os.Geteuid() {
-			return dialAs(owner, l.address)
-		}
-		return new(net.Dialer).DialContext(ctx, l.network, l.address)
+		return u.Files().Dial(ctx, l.network, l.address)
 	}
 
 	profile := session.Outside("pgctl-adopt").With(session.Settings{"synchronous_commit": "local"})
@@ -156,30 +142,4 @@ func causeOf(err error) error {
 		return network.Err
 	}
 	return err
-}
-
-// dialAs connects to a Unix socket so that peer authentication sees uid. The kernel records the effective user of the
-// connecting thread, so only one thread changes it.
-func dialAs(uid uint32, path string) (conn net.Conn, err error) {
-	var thread sync.WaitGroup
-	thread.Go(func() {
-		defer panics.ToError(&err)
-		runtime.LockOSThread()
-		if err = setThreadUser(uid); err == nil {
-			conn, err = net.Dial("unix", path)
-		}
-		if setThreadUser(uint32(os.Getuid())) == nil { // otherwise the thread ends with this goroutine
-			runtime.UnlockOSThread()
-		}
-	})
-	thread.Wait()
-	return conn, err
-}
-
-func setThreadUser(uid uint32) error {
-	const unchanged = math.MaxUint32
-	if _, _, errno := unix.RawSyscall(unix.SYS_SETRESUID, unchanged, uintptr(uid), unchanged); errno != 0 {
-		return fmt.Errorf("act as user %d: %w", uid, errno)
-	}
-	return nil
 }

@@ -34,7 +34,7 @@ func TestConfigurationFromDirectoryAndEnvironment(t *testing.T) {
 	write(t, filepath.Join(dir, "b.yaml"), "name: db2\npostgresql: {callbacks: {on_start: x}}\nctl: {certfile: c.pem}")
 	write(t, filepath.Join(dir, "c.yml.in"), "name: @HOSTNAME@")
 	p := Patroni{Process: Process{
-		UID: uint32(os.Geteuid()), Dir: "/srv", Env: []string{"PATRONI_SUPERUSER_PASSWORD=sesame"},
+		Dir: "/srv", Env: []string{"PATRONI_SUPERUSER_PASSWORD=sesame"},
 		Args: withoutInterpreter([]string{"/usr/bin/python3", "-s", "/usr/bin/patroni", dir}),
 	}}
 	if err := p.load(); err != nil {
@@ -64,9 +64,10 @@ func FuzzConfiguration(f *testing.F) {
 
 func TestConnect(t *testing.T) {
 	s := pgtest.Start(t, pgtest.Options{TCP: true})
+	postgres := User{Credential: pgtest.Credential(t)}
 	s.SQL("create role dba superuser login password 'sesame'; create role app login password 'sesame'")
 	s.Stop()
-	if _, err := Connect(t.Context(), s.Data, nil, "postgres"); model.CodeOf(err) != model.CodeUnavailable {
+	if _, err := postgres.Connect(t.Context(), s.Data, nil, "postgres"); model.CodeOf(err) != model.CodeUnavailable {
 		t.Errorf("connecting to a stopped server: %v", err)
 	}
 	write(t, filepath.Join(s.Data, "pg_hba.conf"), "local all all peer map=m\nhost all all all scram-sha-256\n")
@@ -82,7 +83,7 @@ func TestConnect(t *testing.T) {
 		"wrong password": {&Patroni{Superuser: "dba", Password: "barley"}, false},
 		"no superuser":   {&Patroni{Superuser: "app", Password: "sesame"}, false},
 	} {
-		conn, err := Connect(t.Context(), s.Data, c.patroni, "postgres")
+		conn, err := postgres.Connect(t.Context(), s.Data, c.patroni, "postgres")
 		if (err == nil) != c.admitted {
 			t.Errorf("%s: error = %v", name, err)
 		}

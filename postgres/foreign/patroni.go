@@ -10,13 +10,11 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/pgctl/pgctl/internal/redact"
 	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // Patroni is one member's Patroni, with its local configuration. It stays usable after the process has ended. Its JSON
@@ -37,42 +35,30 @@ type Patroni struct {
 	Callbacks bool `json:"callbacks"` // it runs scripts when its role changes
 }
 
-// FindPatroni returns the running Patroni that manages a data directory, or model.CodeNotFound. It fails otherwise if
-// the directory's owner runs a Patroni whose configuration is unreadable, since that may be the one.
-func FindPatroni(dataDir string) (*Patroni, error) {
-	notFound := model.Errorf(model.CodeNotFound, "no running Patroni manages %s", dataDir)
-	owner, err := OwnerOf(dataDir)
-	if err != nil {
-		return nil, notFound
-	}
-
-	all, err := patronis(func(p Process) bool { return p.UID == owner })
+// FindPatroni returns the user's running Patroni that manages a data directory, or model.CodeNotFound. It fails
+// otherwise if the user runs a Patroni whose configuration is unreadable, since that may be the one.
+func (u User) FindPatroni(dataDir string) (*Patroni, error) {
+	all, err := u.Patronis()
 	for _, p := range all {
-		if SameFile(p.DataDir, dataDir) {
+		if u.Files().SameFile(p.DataDir, dataDir) {
 			return p, nil
 		}
 	}
 	if err != nil {
 		return nil, err
 	}
-	return nil, notFound
+	return nil, model.Errorf(model.CodeNotFound, "no running Patroni manages %s", dataDir)
 }
 
-// Patronis returns all that run on this host and have a data directory. The error describes those whose configuration
-// is unreadable; the others are returned with it.
-func Patronis() ([]*Patroni, error) { return patronis(func(Process) bool { return true }) }
-
-func patronis(wanted func(Process) bool) (all []*Patroni, problems error) {
-	processes, problems := Processes("patroni", "patroni.py")
+// Patronis returns all that the user runs on this host for a data directory of its own. The error describes those whose
+// configuration is unreadable; the others are returned with it.
+func (u User) Patronis() (all []*Patroni, problems error) {
+	processes, problems := u.Processes("patroni", "patroni.py")
 	for _, process := range processes {
-		if !wanted(process) {
-			continue
-		}
-
 		p := &Patroni{Process: process}
 		if err := p.load(); err != nil {
 			problems = errors.Join(problems, fmt.Errorf("read the configuration of Patroni (%s): %w", process, err))
-		} else if owner, err := OwnerOf(p.DataDir); err == nil && owner == p.UID {
+		} else if u.CheckOwns(p.DataDir) == nil {
 			all = append(all, p)
 		}
 	}
@@ -124,7 +110,7 @@ func (p *Patroni) readConfig() (*Config, error) {
 	}
 
 	paths := []string{p.ConfigPath}
-	if entries, err := userfs.Own.ReadDir(p.ConfigPath); err == nil {
+	if entries, err := p.User.Files().ReadDir(p.ConfigPath); err == nil {
 		paths = nil
 		for _, entry := range entries {
 			if extension := filepath.Ext(entry.Name()); extension == ".yml" || extension == ".yaml" {
@@ -145,31 +131,31 @@ func (p *Patroni) readConfig() (*Config, error) {
 	return c, nil
 }
 
-// Ctl runs the patronictl that was installed with this Patroni, with its configuration and environment and as its OS
-// user. If that fails, the error has the last line that it printed.
+// Ctl runs the patronictl that was installed with this Patroni, with its configuration and environment and like
+// [User.Start]. If that fails, the error has the last line that it printed.
 func (p *Patroni) Ctl(ctx context.Context, stdin []byte, args ...string) (stdout []byte, err error) {
-	credential, err := credentialOf(p.UID)
-	if err != nil {
-		return nil, err
-	}
 	program := Resolve(p.Dir, filepath.Join(filepath.Dir(p.Args[0]), "patronictl"+filepath.Ext(p.Args[0])))
-	if !userfs.Own.Exists(program) {
+	if !p.User.Files().Exists(program) {
 		program = "patronictl"
 	}
 	if p.ConfigPath != "" {
 		args = append([]string{"-c", p.ConfigPath}, args...)
 	}
 
+	var output bytes.Buffer
 	var stderr untrusted.Tail
 	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.Dir = p.Dir
 	cmd.Env = slices.Concat(p.Env, []string{"PAGER=cat"}) // for the differences that edit-config shows
 	cmd.Stdin = bytes.NewReader(stdin)
+	cmd.Stdout = &output
 	cmd.Stderr = &stderr
-	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: credential}
 	cmd.WaitDelay = time.Second
 
-	stdout, err = cmd.Output()
+	if err = p.User.Start(cmd); err == nil {
+		err = cmd.Wait()
+	}
+	stdout = output.Bytes()
 	if err != nil {
 		text := strings.TrimSpace(stderr.String())
 		return stdout, fmt.Errorf("patronictl: %w: %.300s", err, redact.Text(text[strings.LastIndex(text, "\n")+1:]))

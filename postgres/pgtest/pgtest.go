@@ -86,7 +86,7 @@ func tempRoot() string {
 // Chown hands path over to PostgreSQL's OS user.
 func Chown(t testing.TB, path string) {
 	t.Helper()
-	if c := credential(t); c != nil {
+	if c := Credential(t); c != nil {
 		must(t, os.Chown(path, int(c.Uid), int(c.Gid)))
 	}
 }
@@ -97,7 +97,7 @@ func Command(t testing.TB, path string, args ...string) *exec.Cmd {
 	cmd := exec.Command(path, args...)
 	cmd.Dir = "/"
 	cmd.Env = append(os.Environ(), "LC_ALL=C", "PGCLIENTENCODING=UTF8", "PGCONNECT_TIMEOUT=60")
-	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: credential(t), Pdeathsig: syscall.SIGQUIT}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: Credential(t), Pdeathsig: syscall.SIGQUIT}
 	return cmd
 }
 
@@ -111,8 +111,8 @@ func Output(t testing.TB, cmd *exec.Cmd) string {
 	return strings.TrimSpace(string(out))
 }
 
-// credential returns PostgreSQL's OS user, or nil if that is the current user.
-func credential(t testing.TB) *syscall.Credential {
+// Credential returns PostgreSQL's OS user, or nil if that is the current user.
+func Credential(t testing.TB) *syscall.Credential {
 	t.Helper()
 	if os.Getuid() != 0 {
 		return nil

@@ -317,7 +317,14 @@ func (l Local) RecoveryActivity(dir string) (segment string, cpuTicks uint64, ha
 
 // TerminateArchiver sends SIGTERM to the archiver and its archive_command.
 func (l Local) TerminateArchiver(dir string) {
-	for pid := range l.signalChildren(dir, syscall.SIGTERM, isArchiver) {
+	if postmaster, _, _, running := l.Find(dir); running {
+		l.TerminateArchiverOf(postmaster)
+	}
+}
+
+// TerminateArchiverOf is like TerminateArchiver for a postmaster that has just been found.
+func (l Local) TerminateArchiverOf(postmaster int) {
+	for pid := range l.signalChildrenOf(postmaster, syscall.SIGTERM, isArchiver) {
 		_ = syscall.Kill(-pid, syscall.SIGTERM) // the archiver leads a process group, which may be gone already
 	}
 }
@@ -350,7 +357,12 @@ func (l Local) signalChildren(
 	if !running {
 		return nil
 	}
+	return l.signalChildrenOf(parent, sig, match)
+}
 
+func (l Local) signalChildrenOf(
+	parent int, sig syscall.Signal, match func(pid int, parentTitle string) bool,
+) map[int]uint64 {
 	signalled := map[int]uint64{}
 	parentTitle := title(parent)
 	for _, s := range children(parent) {

@@ -13,11 +13,13 @@ import (
 	"runtime"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/pgctl/pgctl/internal/panics"
 	"github.com/pgctl/pgctl/system/userfs"
 )
 
@@ -97,6 +99,21 @@ func (l Local) withSlack(start func() error) error {
 	}
 
 	return errors.Join(start(), unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(previous), 0, 0, 0))
+}
+
+// WithoutNewPrivileges calls start on a thread whose children gain no rights from a set-user-ID program or from file
+// capabilities; see PR_SET_NO_NEW_PRIVS in prctl(2). They must not have a Pdeathsig, since that thread then ends.
+func WithoutNewPrivileges(start func() error) (err error) {
+	var thread sync.WaitGroup
+	thread.Go(func() {
+		defer panics.ToError(&err)
+		runtime.LockOSThread() // for good, since the flag cannot be cleared
+		if err = unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err == nil {
+			err = start()
+		}
+	})
+	thread.Wait()
+	return err
 }
 
 // Alive reports whether the process is running. It reaps the process if it is an exited child of the caller.

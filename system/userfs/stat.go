@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"syscall"
 	"time"
 
@@ -60,6 +61,48 @@ func (f Files) Readlink(path string) (target string, err error) {
 		return err
 	})
 	return target, err
+}
+
+// RealPath returns path without symbolic links, or unchanged if it leads the user nowhere.
+func (f Files) RealPath(path string) string {
+	var resolved string
+	err := f.do("resolve", path, func() (err error) {
+		resolved, err = filepath.EvalSymlinks(path)
+		return err
+	})
+	if err != nil {
+		return path
+	}
+	return resolved
+}
+
+// SameFile reports whether both paths lead the user to the same existing file.
+func (f Files) SameFile(a, b string) bool {
+	first, firstErr := f.Stat(a)
+	second, secondErr := f.Stat(b)
+	return firstErr == nil && secondErr == nil && os.SameFile(first, second)
+}
+
+// OnlyRootControls reports whether an absolute path exists, and only root can redirect it or change its entries.
+func OnlyRootControls(path string) bool {
+	parent := filepath.Dir(path)
+	if parent != path && !OnlyRootControls(parent) {
+		return false
+	}
+	info, err := os.Stat(path) // fails for a loop of links
+	if err != nil {
+		return false
+	}
+
+	target, err := os.Readlink(path)
+	if err != nil {
+		const writableByOthers = 0o022
+		return info.Sys().(*syscall.Stat_t).Uid == 0 && info.Mode()&writableByOthers == 0
+	}
+	if !filepath.IsAbs(target) {
+		target = filepath.Join(Own.RealPath(parent), target)
+	}
+	return OnlyRootControls(filepath.Clean(target))
 }
 
 // BirthTime returns when a file was created, or the zero time if that cannot be determined.

@@ -34,6 +34,21 @@ func (f Files) Mkdir(path string) error {
 	return f.onEntry("mkdir", path, func(path string) error { return os.Mkdir(path, 0o700) })
 }
 
+// MkdirWithMode creates a directory with the given permissions, whatever the umask.
+func (f Files) MkdirWithMode(path string, mode fs.FileMode) error {
+	return f.onEntry("mkdir", path, func(path string) error {
+		if err := os.Mkdir(path, mode); err != nil {
+			return err
+		}
+
+		dir, err := os.OpenFile(path, os.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW, 0)
+		if err != nil {
+			return err
+		}
+		return errors.Join(dir.Chmod(mode), dir.Close())
+	})
+}
+
 // Remove removes a file, a link or an empty directory.
 func (f Files) Remove(path string) error { return f.onEntry("remove", path, os.Remove) }
 

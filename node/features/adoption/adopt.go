@@ -47,7 +47,7 @@ func (h handlers) routes() []server.Route {
 
 func (h handlers) adopt(w http.ResponseWriter, r *http.Request, request api.AdoptionRequest) error {
 	ctx := r.Context()
-	server.SetAudited(ctx, !request.DryRun || request.Recover)
+	server.SetAudited(ctx, true)
 	server.SetAuditCluster(ctx, request.Name)
 	if _, err := server.CurrentView(ctx, true); err != nil {
 		return err
@@ -82,6 +82,12 @@ func (h handlers) earlierAdoption(
 }
 
 func (h handlers) newAdoption(ctx context.Context, request api.AdoptionRequest) (api.AdoptionPlan, error) {
+	if request.DryRun { // it logs in to the servers, and runs the patronictl that it finds
+		server.SetAuditDetail(ctx, map[string]bool{"dryRun": true, "recover": request.Recover})
+		if err := server.AuditRequest(ctx, h.Store); err != nil {
+			return api.AdoptionPlan{}, err
+		}
+	}
 	if request.Recover {
 		if err := h.examiner.Recover(ctx, request); err != nil {
 			return api.AdoptionPlan{}, err

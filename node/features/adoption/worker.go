@@ -99,6 +99,10 @@ func (w worker) doStep(ctx context.Context, c *model.Cluster) (result member.Res
 	request := member.Request{Cluster: *c, Host: w.Config.Name, RecordFile: w.recordFile(c), Bin: postgres.Bin}
 	request.Units = w.Postgres.Units
 	request.DataLink = instance.DataLink(w.Config.DataDir, c)
+	request.User.Credential, err = w.Postgres.Credential(0)
+	if err != nil {
+		return result, err
+	}
 	if o.In(model.StepCheck) {
 		if err := w.describeInstance(&request, self); err != nil {
 			return result, err

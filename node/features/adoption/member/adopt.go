@@ -13,7 +13,6 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
-	"github.com/pgctl/pgctl/postgres/foreign"
 	"github.com/pgctl/pgctl/postgres/wal"
 	"github.com/pgctl/pgctl/system/netif"
 )
@@ -27,7 +26,7 @@ const hasAgentRoleSQL = "select exists (select from pg_roles where rolname = '" 
 func (j *job) prepare(ctx context.Context) (err error) {
 	j.record = record{Parameters: j.Cluster.Spec.Parameters, Active: activeUnits(ctx, j.self.OtherUnits)}
 	if j.change.Scope != "" {
-		j.record.Patroni, err = foreign.FindPatroni(j.self.DataDir)
+		j.record.Patroni, err = j.User.FindPatroni(j.self.DataDir)
 	} else {
 		j.record.Arguments, err = j.postmasterArguments()
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pgctl/pgctl/internal/eventually"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/foreign"
 	"github.com/pgctl/pgctl/postgres/pgtest"
 )
 
@@ -54,6 +55,7 @@ func adoptionOf(t *testing.T, servers ...*pgtest.Server) []Request {
 			Host:       m.Host,
 			RecordFile: t.TempDir() + "/adopted/shop.json",
 			Bin:        s.Version.Bin,
+			User:       foreign.User{Credential: pgtest.Credential(t)},
 		})
 	}
 	return requests

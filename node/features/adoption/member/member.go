@@ -1,5 +1,8 @@
 // Package member carries out the steps of an adoption or release on the host of one member. It runs as a child job
 // outside the daemon's sandbox. Each step can be repeated, also after a power loss in its middle.
+//
+// The member's OS user controls its paths and processes. So files, connections and programs go through Request.User.
+// Root only keeps the record, renames the directories, and manages units and addresses.
 package member
 
 import (
@@ -33,6 +36,8 @@ type Request struct {
 	DataLink   string // by which the team's backup tool finds the data, or ""
 	Bin        string // the programs of the cluster's PostgreSQL version
 	Units      bool   // the daemon runs under systemd
+
+	User foreign.User // the host's postgres_user
 
 	// These are set in model.StepCheck, since the instance leaves the store later.
 	PGData string
@@ -85,7 +90,7 @@ func Run(ctx context.Context, request Request, report func(Result)) error {
 	j := &job{Request: request, change: request.Cluster.Status.OwnerChange}
 	j.self, _ = model.MemberOn(j.change.Members, request.Host)
 	j.isPrimary = j.change.Members[0].Host == request.Host
-	if err := j.load(); err != nil {
+	if err := errors.Join(j.User.CheckUnprivileged(), j.load()); err != nil {
 		return err
 	}
 
@@ -144,6 +149,10 @@ func (j *job) load() error {
 	if err == nil && json.Unmarshal(text, &j.record) != nil {
 		return fmt.Errorf("%s is damaged", j.RecordFile)
 	}
+
+	if j.record.Patroni != nil {
+		j.record.Patroni.User = j.User
+	}
 	return err
 }
 
@@ -160,8 +169,8 @@ func (j *job) save() error {
 	return errors.Join(userfs.Own.WriteFile(j.RecordFile, text, durable.Options{}), userfs.Own.SyncDirs(filepath.Dir(dir)))
 }
 
-// files returns the file system as the owner of the member's data directory may access it.
-func (j *job) files() userfs.Files { return userfs.OwnerOf(j.self.DataDir) }
+// files returns the file system as the member's OS user may access it.
+func (j *job) files() userfs.Files { return j.User.Files() }
 
 // withSession calls do with a superuser's session whose commits wait for no standby.
 func (j *job) withSession(ctx context.Context, do func(*pgx.Conn) error) error {
@@ -169,7 +178,7 @@ func (j *job) withSession(ctx context.Context, do func(*pgx.Conn) error) error {
 }
 
 func (j *job) withSessionIn(ctx context.Context, database string, do func(*pgx.Conn) error) error {
-	conn, err := foreign.Connect(ctx, j.self.DataDir, j.record.Patroni, database)
+	conn, err := j.User.Connect(ctx, j.self.DataDir, j.record.Patroni, database)
 	if err != nil {
 		return err
 	}

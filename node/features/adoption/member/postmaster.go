@@ -16,7 +16,6 @@ import (
 
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/system/process"
-	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // archiverGrace is how long a shutdown waits for archive_command. What is left stays in pg_wal, marked as ready.
@@ -25,13 +24,13 @@ const archiverGrace = time.Second
 var processes process.Local
 
 func (j *job) isRunning() bool {
-	_, _, _, running := processes.Find(j.self.DataDir)
+	_, _, _, running := j.User.Postmaster(j.self.DataDir)
 	return running
 }
 
 // postmasterArguments returns the options with which the running server was started.
 func (j *job) postmasterArguments() ([]string, error) {
-	pid, _, _, running := processes.Find(j.self.DataDir)
+	pid, _, _, running := j.User.Postmaster(j.self.DataDir)
 	if !running {
 		return nil, fmt.Errorf("no server runs in %s", j.self.DataDir)
 	}
@@ -48,7 +47,7 @@ func (j *job) postmasterArguments() ([]string, error) {
 }
 
 func (j *job) checkNotStopping() error {
-	if _, _, status, _ := processes.Find(j.self.DataDir); control.State(status) == control.Stopping {
+	if _, _, status, _ := j.User.Postmaster(j.self.DataDir); control.State(status) == control.Stopping {
 		return errNotYet
 	}
 	return nil
@@ -56,7 +55,7 @@ func (j *job) checkNotStopping() error {
 
 // beginShutdown asks for a fast shutdown.
 func (j *job) beginShutdown(ctx context.Context) error {
-	pid, started, _, running := processes.Find(j.self.DataDir)
+	pid, started, _, running := j.User.Postmaster(j.self.DataDir)
 	if !running {
 		return nil
 	}
@@ -78,12 +77,13 @@ func (j *job) beginShutdown(ctx context.Context) error {
 func (j *job) awaitShutdown(ctx context.Context) error {
 	began := time.Now()
 	err := await(ctx, "PostgreSQL to shut down", func() error {
-		if !j.isRunning() {
+		postmaster, _, _, running := j.User.Postmaster(j.self.DataDir)
+		if !running {
 			return nil
 		}
-		data, err := control.ReadControlData(ctx, j.Bin, j.self.DataDir)
+		data, err := control.ReadControlDataAs(ctx, j.User.Credential, j.Bin, j.self.DataDir)
 		if err == nil && data.Clean() && time.Since(began) > archiverGrace {
-			processes.TerminateArchiver(j.self.DataDir)
+			processes.TerminateArchiverOf(postmaster)
 		}
 		return errNotYet
 	})
@@ -91,7 +91,7 @@ func (j *job) awaitShutdown(ctx context.Context) error {
 		return err
 	}
 
-	data, err := control.ReadControlData(ctx, j.Bin, j.self.DataDir)
+	data, err := control.ReadControlDataAs(ctx, j.User.Credential, j.Bin, j.self.DataDir)
 	if err != nil {
 		return err
 	}
@@ -105,11 +105,9 @@ func (j *job) awaitShutdown(ctx context.Context) error {
 
 // startPostmaster starts the member outside pgctl, until it is stopped or the host reboots.
 func (j *job) startPostmaster(ctx context.Context, arguments []string) error {
-	info, err := userfs.Own.Stat(j.self.DataDir)
-	if err != nil {
+	if err := j.User.CheckOwns(j.self.DataDir); err != nil {
 		return err
 	}
-	owner := info.Sys().(*syscall.Stat_t)
 	command := append([]string{filepath.Join(j.Bin, "postgres")}, arguments...)
 	command = append(command, "-D", j.self.DataDir)
 
@@ -117,18 +115,17 @@ func (j *job) startPostmaster(ctx context.Context, arguments []string) error {
 		options := []string{
 			"--collect",
 			"--description=PostgreSQL in " + j.self.DataDir,
-			"--uid=" + strconv.Itoa(int(owner.Uid)),
+			"--uid=" + strconv.Itoa(int(j.User.ID())),
+			"--property=NoNewPrivileges=yes",
 			"--property=KillMode=mixed",
 			"--property=KillSignal=SIGINT",
 			"--property=OOMPolicy=continue",
+			"--",
 		}
 		return run(ctx, "systemd-run", append(options, command...)...)
 	}
 
 	detached := exec.CommandContext(context.WithoutCancel(ctx), command[0], command[1:]...)
 	detached.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-	if os.Getuid() == 0 {
-		detached.SysProcAttr.Credential = &syscall.Credential{Uid: owner.Uid, Gid: owner.Gid}
-	}
-	return detached.Start()
+	return j.User.Start(detached)
 }

@@ -65,13 +65,16 @@ func (j *job) checkRename() error {
 		return fmt.Errorf("%w; restore that directory, or use --plain", err)
 	}
 
-	entries, err := userfs.Own.ReadDir(j.self.DataDir)
-	if len(entries) > 0 || (err != nil && !errors.Is(err, fs.ErrNotExist)) {
+	entries, err := j.files().ReadDir(j.self.DataDir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("as OS user %s: %w; move it away, or use --plain", j.User, err)
+	}
+	if len(entries) > 0 {
 		return fmt.Errorf("%s is in use again; move it away", j.self.DataDir)
 	}
 
 	from, fromErr := userfs.Own.Device(j.PGData)
-	to, toErr := userfs.Own.Device(filepath.Dir(j.self.DataDir))
+	to, toErr := j.files().Device(filepath.Dir(j.self.DataDir))
 	if err := errors.Join(fromErr, toErr); err != nil {
 		return err
 	}
@@ -100,10 +103,14 @@ func (j *job) moveOut(context.Context) error {
 			return fmt.Errorf("rename %s to %s: %w", j.record.PGData, j.self.DataDir, err)
 		}
 	}
-	if err := userfs.Own.SyncDirs(filepath.Dir(j.self.DataDir)); err != nil {
+	sync := func(to string) error { return userfs.Own.SyncDirs(filepath.Dir(to)) }
+	if err := userfs.PinRealPath(j.self.DataDir, sync); err != nil {
 		return err
 	}
 
+	if err := j.User.CheckOwns(j.self.DataDir); err != nil {
+		return err
+	}
 	if err := control.Disown(j.files(), j.self.DataDir); err != nil {
 		return err
 	}

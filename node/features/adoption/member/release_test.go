@@ -20,6 +20,7 @@ func checkedRelease(t *testing.T, pgdata string) *job {
 	former := filepath.Join(pgtest.TempDir(t), "main")
 	j := &job{self: model.Member{Host: "db1", DataDir: former, ConfigFile: former + "/postgresql.conf"}}
 	j.Request = Request{Host: "db1", PGData: pgdata, RecordFile: t.TempDir() + "/shop.json"}
+	j.User.Credential = pgtest.Credential(t)
 	j.Cluster.Spec = model.ClusterSpec{
 		Instances:  3,
 		Durability: model.Durability{Mode: model.Quorum},
@@ -71,6 +72,7 @@ func TestMoveOutReplacesOnlyAnEmptyDirectory(t *testing.T) {
 	j := checkedRelease(t, pgtest.TempDir(t))
 	must(t, j.checkRename())
 	must(t, os.Mkdir(j.self.DataDir, 0o700))
+	pgtest.Chown(t, j.self.DataDir)
 	must(t, j.checkRename())
 
 	other := j.self.DataDir + "/PG_VERSION"

@@ -58,8 +58,16 @@ func (r Request) deriveFiles(rendered config.Files, spec *model.ClusterSpec) (ma
 	return map[string]string{
 		confFile:  s.String(),
 		hbaFile:   deriveHBA(rendered.HBA, spec),
-		identFile: header + withoutHeader(rendered.Ident),
+		identFile: header + withoutHeader(rendered.Ident) + r.ownMapping(),
 	}, nil
+}
+
+// ownMapping returns the line of pg_ident.conf that lets Start log in as the server's user.
+func (r Request) ownMapping() string {
+	if r.User == "" {
+		return ""
+	}
+	return config.AgentMapping(r.User, config.AgentRole)
 }
 
 func (r Request) adjust(s settings, spec *model.ClusterSpec) {

@@ -54,7 +54,7 @@ func (r Request) checkHost() error {
 
 // checkAccess verifies that the server's user can reach what MoveOut does not give to it.
 func (r Request) checkAccess() error {
-	locations, err := tablespaces(filepath.Join(r.Dir.From, "pgdata"))
+	locations, err := tablespaces(r.formerFiles(), filepath.Join(r.Dir.From, "pgdata"))
 	for _, location := range locations {
 		_, statErr := r.files().Stat(location)
 		err = errors.Join(err, statErr)
@@ -66,8 +66,8 @@ func (r Request) checkAccess() error {
 }
 
 // tablespaces returns the locations of the tablespaces outside a data directory.
-func tablespaces(dataDir string) (locations []string, err error) {
-	links, err := pgdata.Links(userfs.OwnerOf(dataDir), dataDir)
+func tablespaces(files userfs.Files, dataDir string) (locations []string, err error) {
+	links, err := pgdata.Links(files, dataDir)
 	for _, link := range links {
 		locations = append(locations, control.DeclaredLocation(link.Target))
 	}
@@ -92,7 +92,7 @@ func MoveOut(ctx context.Context, r Request) error {
 	}
 	r.disks().RemoveIfEmpty(filepath.Dir(r.Dir.From))
 
-	if err := r.changeOwner(ctx); err != nil {
+	if err := r.changeOwner(); err != nil {
 		return err
 	}
 	if err := errors.Join(r.linkWAL(), r.writeFiles()); err != nil {
@@ -114,7 +114,7 @@ func (r Request) checkStopped() error {
 	if _, _, _, running := (process.Local{}).Find(pgdata); running {
 		return model.Errorf(model.CodeConflict, "%s is still running", r.Instance)
 	}
-	if userfs.OwnerOf(pgdata).Exists(filepath.Join(pgdata, "standby.signal")) != r.Role.isStandby() {
+	if r.formerFiles().Exists(filepath.Join(pgdata, "standby.signal")) != r.Role.isStandby() {
 		return model.Errorf(model.CodeConflict, "%s has changed its role since the release began", r.Instance)
 	}
 	return nil
@@ -142,33 +142,31 @@ func (m Move) do() error {
 		ignoreMissing(userfs.Own.SyncDirs(filepath.Dir(m.From))))
 }
 
-// changeOwner gives the files of FormerUser to User. It changes those of nobody else, wherever a link leads.
-func (r Request) changeOwner(ctx context.Context) error {
+// changeOwner gives the files of FormerUser to User, and changes those of nobody else.
+func (r Request) changeOwner() error {
 	if r.FormerUser == 0 {
 		return nil
 	}
-	give := func(dir string) error {
-		owner := fmt.Sprintf("%d:%d", r.Credential.Uid, r.Credential.Gid)
-		if _, err := run(ctx, "chown", "-R", "-P", "--from="+r.FormerUser.ID(), owner, dir+"/."); err != nil {
-			return err
+	from := int(r.FormerUser)
+	to := durable.Owner{UID: int(r.Credential.Uid), GID: int(r.Credential.Gid)}
+
+	if err := os.Lchown(r.Dir.To, -1, to.GID); err != nil { //nolint:forbidigo // root's directory
+		return err
+	}
+	if err := userfs.Own.Give(r.Dir.To, from, to); err != nil {
+		return err
+	}
+
+	links, err := pgdata.Links(r.files(), r.pgdata())
+	for _, link := range links { // which the cluster's superusers have chosen
+		location := control.DeclaredLocation(link.Target)
+		err = errors.Join(err, r.files().Give(location, from, to))
+		if link.Target != location { // a shared location is not entered
+			err = errors.Join(err, ignoreMissing(r.files().Give(link.Target, from, to)))
 		}
-		_, err := run(ctx, "sync", "--file-system", dir)
-		return err
 	}
-
-	if err := os.Lchown(r.Dir.To, -1, int(r.Credential.Gid)); err != nil { //nolint:forbidigo // root's directory
-		return err
-	}
-	if err := give(r.Dir.To); err != nil {
-		return err
-	}
-
-	dirs, err := tablespaces(r.pgdata())
 	if r.WAL.To != "" {
-		dirs = append(dirs, r.WAL.To)
-	}
-	for _, dir := range dirs {
-		err = errors.Join(err, give(dir))
+		err = errors.Join(err, userfs.Own.Give(r.WAL.To, from, to))
 	}
 	return err
 }

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -90,6 +91,21 @@ func TestFilesNeedNothingOfPgctl(t *testing.T) {
 func TestTablespaceCannotAddToTheUnit(t *testing.T) {
 	text := Request{}.service([]string{"/a\nExecStartPre=+evil %h\\"})
 	if !strings.Contains(text, `RequiresMountsFor="/a\nExecStartPre=+evil %%h\\"`+"\n") {
+		t.Error(text)
+	}
+}
+
+func TestUnitHasRootUseNoPathOfItsUser(t *testing.T) {
+	home := t.TempDir()
+	must(t, os.Chmod(home, 0o777))
+	must(t, os.Symlink("/run", home+"/link"))
+	text := Request{User: "postgres", SocketDirs: []string{"/run/postgresql", home + "/link/a"}}.service(nil)
+
+	asRoot := regexp.MustCompile(`(?m)^Exec\w+=-?\+.*`).FindAllString(text, -1)
+	if len(asRoot) != 1 || !strings.Contains(asRoot[0], "/run/postgresql") || !strings.Contains(asRoot[0], "PATH=/usr") {
+		t.Errorf("root runs %q", asRoot)
+	}
+	if !strings.Contains(text, "ExecStartPre=mkdir -p "+home) || !strings.Contains(text, "NoNewPrivileges=yes") {
 		t.Error(text)
 	}
 }

@@ -2,7 +2,8 @@
 //
 // While the cluster still serves, [NewRequest] derives each server's files from those of the open instance, and [Check]
 // looks for obstacles. Once the instance has stopped for good, [MoveOut] renames its directory to ROOT/plain, where no
-// daemon looks, and [Start] starts it. The last three run as root, outside the daemon's sandbox.
+// daemon looks, and [Start] starts it. The last three run outside the daemon's sandbox. They use root's permissions
+// only for renames, owners and units, and the server's user for all else.
 package plain
 
 import (
@@ -21,7 +22,6 @@ import (
 	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/control"
-	"github.com/pgctl/pgctl/postgres/foreign"
 	"github.com/pgctl/pgctl/system/netif"
 	"github.com/pgctl/pgctl/system/userfs"
 	"github.com/pgctl/pgctl/system/volume"
@@ -86,6 +86,14 @@ func (r Request) pgdata() string { return filepath.Join(r.Dir.To, "pgdata") }
 func (r Request) postgres() string { return filepath.Join(r.Version.Bin, "postgres") }
 
 func (r Request) files() userfs.Files { return userfs.As(r.Credential) }
+
+// formerFiles has the permissions of the instance's user, whose files these are until changeOwner.
+func (r Request) formerFiles() userfs.Files {
+	if r.FormerUser == 0 {
+		return r.files()
+	}
+	return userfs.As(&syscall.Credential{Uid: uint32(r.FormerUser), Gid: uint32(r.FormerUser)})
+}
 
 // NewRequest describes the server that a local instance will become, in the role that it has now. It changes nothing.
 // It returns model.CodeConflict unless the instance is open to clients, model.CodeRefused while it refuses writes,
@@ -221,7 +229,7 @@ func readFiles(pg *control.Handle) (config.Files, error) {
 // canUse reports whether PostgreSQL would accept the host's own TLS files, of which pgctl has given it copies.
 func (r Request) canUse(tls model.HostTLS) bool {
 	for _, path := range []string{tls.Cert, tls.Key, tls.CA, tls.CRL} {
-		if _, err := r.files().ReadFilePrefix(foreign.RealPath(path), 1); path != "" && err != nil {
+		if _, err := r.files().ReadFilePrefix(r.files().RealPath(path), 1); path != "" && err != nil {
 			return false
 		}
 	}

@@ -69,8 +69,10 @@ func (r Request) startProcess(ctx context.Context) error {
 		return nil
 	}
 	args := []string{"-D", r.pgdata()}
-	_, _, err := local.Start(ctx, r.postgres(), args, r.environment(), r.pgdata(), r.logFile(), r.Credential)
-	return err
+	return process.WithoutNewPrivileges(func() error {
+		_, _, err := local.Start(ctx, r.postgres(), args, r.environment(), r.pgdata(), r.logFile(), r.Credential)
+		return err
+	})
 }
 
 // finish drops the unused slots, and returns an error unless the server is ready.
@@ -103,6 +105,7 @@ func (r Request) connect(ctx context.Context) (*pgx.Conn, error) {
 	}
 	cfg.Host = r.SocketDirs[0]
 	cfg.Port = uint16(r.Port)
+	cfg.DialFunc = r.files().Dial // as root, a link in place of the socket would lead into any cluster of this host
 
 	profile := session.Agent("pgctl-release", r.Version.Major)
 	if conn, err := session.Open(ctx, cfg, profile); err == nil {

@@ -26,6 +26,7 @@ StartLimitIntervalSec=0
 [Service]
 Type=exec
 User=%s
+NoNewPrivileges=yes
 %s
 ExecReload=sh -c "kill -HUP $$MAINPID"
 KillMode=mixed
@@ -57,8 +58,7 @@ func (r Request) service(dirs []string) string {
 	lines.addIf(r.Resources.CPULimit > 0, "CPUQuota=%d%%", (r.Resources.CPULimit+9)/10)
 
 	for _, dir := range r.SocketDirs {
-		lines.addIf(filepath.IsAbs(dir), "ExecStartPre=+%s",
-			command("sh", "-c", `test -d "$1" || install -d -o "$2" "$1"`, "sh", dir, r.User))
+		lines.addIf(filepath.IsAbs(dir), "ExecStartPre=%s", r.createSocketDir(dir))
 	}
 	for _, a := range r.Addresses {
 		add := []string{"ip", "address", "replace", a.IP, "dev", a.Interface}
@@ -73,6 +73,17 @@ func (r Request) service(dirs []string) string {
 
 	lines = append(lines, "ExecStart="+command(r.postgres(), "-D", r.pgdata()))
 	return fmt.Sprintf(serviceFormat, r.Instance, words(dirs...), r.User, strings.Join(lines, "\n"))
+}
+
+// createSocketDir returns the command that creates dir. Root runs it only where no other user can redirect the path,
+// and without the unit's PATH, whose first directory may be the server's own.
+func (r Request) createSocketDir(dir string) string {
+	if !userfs.OnlyRootControls(filepath.Dir(dir)) {
+		return command("mkdir", "-p", dir)
+	}
+
+	const script = `PATH=/usr/bin:/bin; test -d "$1" || install -d -o "$2" "$1"`
+	return "+" + command("sh", "-c", script, "sh", dir, r.User)
 }
 
 func escapeSpecifiers(text string) string { return strings.ReplaceAll(text, "%", "%%") }
@@ -97,7 +108,7 @@ func writeUnit(name, text string) error {
 
 // startService installs, enables and starts the server's unit.
 func (r Request) startService(ctx context.Context) error {
-	dirs, err := tablespaces(r.pgdata())
+	dirs, err := tablespaces(r.files(), r.pgdata())
 	if err != nil {
 		return err
 	}

@@ -85,9 +85,12 @@ func (j *judgement) deriveEndpoints() {
 			}
 		}
 		for _, dir := range splitList(m.Server.Current["unix_socket_directories"]) {
-			if path := foreign.Resolve(m.Directory.Path, dir); isWithin(path, m.Directory.Path) {
+			switch path := foreign.Resolve(m.Directory.Path, dir); {
+			case isWithin(path, m.Directory.Path):
 				j.warn("the Unix socket in %q will be gone; only those in directories outside the data are kept", dir)
-			} else {
+			case slices.Contains(m.Server.UnusableDirs, dir): // root would create it for the server
+				j.warn("%s cannot create a Unix socket in %q, so that directory is left out", m, dir)
+			default:
 				add(&spec.SocketDirs, "%s", path)
 			}
 		}

@@ -2,20 +2,15 @@ package preflight
 
 import (
 	"fmt"
-	"os"
-	"os/user"
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/prometheus/procfs"
 
 	"github.com/pgctl/pgctl/postgres/control"
-	"github.com/pgctl/pgctl/postgres/foreign"
 	"github.com/pgctl/pgctl/postgres/pgdata"
-	"github.com/pgctl/pgctl/system/process"
 	"github.com/pgctl/pgctl/system/userfs"
 )
 
@@ -25,33 +20,27 @@ const debianConfigs = "/etc/postgresql/*/*/postgresql.conf"
 var dataDirectoryLine = regexp.MustCompile(`(?m)^\s*data_directory\s*=?\s*'([^']+)'`)
 
 func examineDirectory(path string, request jobRequest) (directory, error) {
-	files := userfs.OwnerOf(path)
+	if err := request.User.CheckOwns(path); err != nil {
+		return directory{}, err
+	}
+	files := request.User.Files()
 	version, err := files.ReadFile(filepath.Join(path, "PG_VERSION"))
 	if err != nil {
 		return directory{}, fmt.Errorf("%s is not a data directory: %w", path, err)
 	}
-	owner, err := foreign.OwnerOf(path)
-	if err != nil {
-		return directory{}, err
-	}
 
 	d := directory{
-		Path:        path,
-		ConfigFile:  findConfig(files, path),
-		Owner:       userName(int(owner)),
-		WantedOwner: request.User,
-		Standby:     files.Exists(filepath.Join(path, "standby.signal")),
-		Restored:    isRestored(files, path),
-		OfPgctl:     files.Exists(filepath.Join(path, control.MarkerName)),
-		OfPatroni:   files.Exists(filepath.Join(path, "patroni.dynamic.json")),
-		FrailLinks:  frailLinks(files, path),
+		Path:       path,
+		ConfigFile: findConfig(files, path),
+		Standby:    files.Exists(filepath.Join(path, "standby.signal")),
+		Restored:   isRestored(files, path),
+		OfPgctl:    files.Exists(filepath.Join(path, control.MarkerName)),
+		OfPatroni:  files.Exists(filepath.Join(path, "patroni.dynamic.json")),
+		FrailLinks: frailLinks(files, path),
 	}
 	_, _ = fmt.Sscanf(string(version), "%d", &d.Major) // 0 is refused
-	if os.Geteuid() != 0 {
-		d.WantedOwner = userName(os.Geteuid())
-	}
 
-	_, _, _, d.Running = process.Local{}.Find(path)
+	_, _, _, d.Running = request.User.Postmaster(path)
 	if d.Running { // Patroni's file is also in every backup of its cluster
 		options, _ := files.ReadFile(filepath.Join(path, "postmaster.opts"))
 		d.OfPatroni = d.OfPatroni && strings.Contains(string(options), `"--cluster_name=`)
@@ -65,19 +54,12 @@ func isRestored(files userfs.Files, dir string) bool {
 	return files.Exists(filepath.Join(dir, "recovery.signal")) || files.Exists(filepath.Join(dir, "backup_label"))
 }
 
-func userName(uid int) string {
-	if account, err := user.LookupId(strconv.Itoa(uid)); err == nil {
-		return account.Username
-	}
-	return strconv.Itoa(uid)
-}
-
 // findConfig returns the postgresql.conf of a directory, or "".
 func findConfig(files userfs.Files, dir string) string {
 	paths, _ := files.Glob(debianConfigs) // there are few
 	for _, path := range paths {
 		text, _ := files.ReadFile(path) // it may be another user's
-		if match := dataDirectoryLine.FindSubmatch(text); match != nil && foreign.SameFile(string(match[1]), dir) {
+		if match := dataDirectoryLine.FindSubmatch(text); match != nil && files.SameFile(string(match[1]), dir) {
 			return path
 		}
 	}
@@ -101,7 +83,7 @@ func frailLinks(files userfs.Files, dir string) (frail []string) {
 	links, _ := files.Glob(filepath.Join(dir, pgdata.TablespaceDir, "*")) // there are few
 	for _, link := range append(links, filepath.Join(dir, "pg_wal")) {
 		to, err := files.Readlink(link)
-		if err == nil && (!filepath.IsAbs(to) || isWithin(foreign.RealPath(to), dir)) {
+		if err == nil && (!filepath.IsAbs(to) || isWithin(files.RealPath(to), dir)) {
 			frail = append(frail, link)
 		}
 	}
@@ -121,7 +103,7 @@ func (d *directory) readMounts(pools map[string]string) error {
 	}
 
 	for name, path := range pools {
-		if mountOf(foreign.RealPath(path), points) == mountOf(d.Path, points) {
+		if mountOf(userfs.Own.RealPath(path), points) == mountOf(d.Path, points) {
 			d.Pools = append(d.Pools, name)
 		}
 	}

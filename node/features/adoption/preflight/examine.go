@@ -10,7 +10,6 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/foreign"
-	"github.com/pgctl/pgctl/system/process"
 )
 
 // A target names a member on a host by one of its fields.
@@ -21,17 +20,21 @@ type target struct {
 
 type jobRequest struct {
 	Target target
-	User   string            // the host's postgres_user
+	User   foreign.User      // the host's postgres_user
 	Pools  map[string]string // directories by the name of the pool
 }
 
 // examine gathers the facts about a member of this host.
 func examine(ctx context.Context, request jobRequest) (f facts, err error) {
-	p, dir, err := request.Target.locate()
+	user := request.User
+	if err := user.CheckUnprivileged(); err != nil {
+		return f, err
+	}
+	p, dir, err := request.Target.locate(user)
 	if err != nil {
 		return f, err
 	}
-	f.Directory, err = examineDirectory(foreign.RealPath(dir), request)
+	f.Directory, err = examineDirectory(user.Files().RealPath(dir), request)
 	if err != nil {
 		return f, err
 	}
@@ -44,28 +47,29 @@ func examine(ctx context.Context, request jobRequest) (f facts, err error) {
 		}
 		f.Unit = unitOf(ctx, p.PID)
 		f.Companions = companionsOf(ctx, p)
-	} else if pid, _, _, running := (process.Local{}).Find(d.Path); running {
+		f.Strangers = user.Strangers(companionPrograms...)
+	} else if pid, _, _, running := user.Postmaster(d.Path); running {
 		f.Unit = unitOf(ctx, pid)
 	}
 
 	if d.ready() && !d.OfPgctl && d.Major >= config.OldestMajor {
-		f.Server, err = examineServer(ctx, d.Path, p)
+		f.Server, err = examineServer(ctx, user, d.Path, p)
 		d.ConfigFile = f.Server.Current["config_file"]
 	}
 	return f, err
 }
 
 // locate returns the data directory, and its Patroni if it has one.
-func (t target) locate() (p *foreign.Patroni, dataDir string, err error) {
+func (t target) locate(user foreign.User) (p *foreign.Patroni, dataDir string, err error) {
 	if t.API == "" {
-		p, err = foreign.FindPatroni(t.DataDir)
+		p, err = user.FindPatroni(t.DataDir)
 		if model.CodeOf(err) == model.CodeNotFound {
 			err = nil
 		}
 		return p, t.DataDir, err
 	}
 
-	all, err := foreign.Patronis()
+	all, err := user.Patronis()
 	var matches []*foreign.Patroni
 	for _, p := range all {
 		if _, port := p.API.Endpoint(); p.API.Address == t.API || strings.HasSuffix(t.API, fmt.Sprint(":", port)) {
@@ -78,7 +82,9 @@ func (t target) locate() (p *foreign.Patroni, dataDir string, err error) {
 
 	switch len(matches) {
 	case 0:
-		return nil, "", errors.Join(fmt.Errorf("no Patroni with a data directory is running at %s", t.API), err)
+		missing := fmt.Errorf("no Patroni with a data directory is running at %s as the host's postgres_user, %s",
+			t.API, user)
+		return nil, "", errors.Join(missing, err)
 	case 1:
 		return matches[0], matches[0].DataDir, nil
 	}

@@ -38,7 +38,7 @@ func TestVirtualIPOf(t *testing.T) {
 		"-ip 10.0.0.8 -key=/service/shop/leader":   "10.0.0.8",
 		"-ip 10.0.0.8 -key=/service/myshop/leader": "",
 	} {
-		manager := foreign.Process{UID: uint32(os.Geteuid()), Dir: dir, Args: strings.Fields(args)}
+		manager := foreign.Process{Dir: dir, Args: strings.Fields(args)}
 		if got := virtualIPOf(manager, p); got != want {
 			t.Errorf("%s: got %q, want %q", args, got, want)
 		}
@@ -52,11 +52,13 @@ func write(t *testing.T, path, text string) {
 	}
 }
 
+func postgres(t *testing.T) foreign.User { return foreign.User{Credential: pgtest.Credential(t)} }
+
 // checkDirectory examines and judges a directory on the host of s.
 func checkDirectory(t *testing.T, s *pgtest.Server, dir string) (facts, Result) {
 	t.Helper()
 	pools := map[string]string{"": "/proc/elsewhere", "here": s.Dir}
-	f, err := examine(t.Context(), jobRequest{Target: target{DataDir: dir}, User: "postgres", Pools: pools})
+	f, err := examine(t.Context(), jobRequest{Target: target{DataDir: dir}, User: postgres(t), Pools: pools})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -121,7 +123,7 @@ func TestRecoverBackupWithoutConfiguration(t *testing.T) {
 	if !got.NeedsRecovery {
 		t.Fatalf("unexpected plan: %+v", got.Plan)
 	}
-	credential := s.Command("postgres").SysProcAttr.Credential
+	credential := pgtest.Credential(t)
 	examiner := New(feature.Env{Postgres: feature.Postgres{
 		Versions:   func() []model.PostgresVersion { return []model.PostgresVersion{s.Version} },
 		Credential: func(model.OSUser) (*syscall.Credential, error) { return credential, nil },

@@ -17,6 +17,7 @@ type facts struct {
 	Patroni    *patroniFacts // nil for a plain server
 	Unit       unit
 	Companions []companion
+	Strangers  []string // those of companionPrograms that other OS users run, and that were ignored
 }
 
 // A member is a server of the cluster on its pgctl host.
@@ -40,8 +41,6 @@ type directory struct {
 	Major      int
 	ConfigFile string // empty if none was found
 
-	Owner, WantedOwner string // names of OS users
-
 	Running    bool
 	Standby    bool // it has standby.signal
 	Restored   bool // it has yet to be recovered from a backup
@@ -63,6 +62,7 @@ type server struct {
 	Timeline       model.Timeline    // 0 for a standby that does not stream
 	Current        map[string]string // the values of currentSettings, in their base units
 	Addresses      []string          // listen_addresses, as IP addresses or "*"
+	UnusableDirs   []string          // those of unix_socket_directories in which its OS user can create no socket
 	PendingRestart []string          // parameters
 	BadLines       []string          // of the configuration files
 	ArchiveFails   bool

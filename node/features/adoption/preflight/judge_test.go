@@ -108,7 +108,6 @@ func TestRefusals(t *testing.T) {
 		"survive a rename":  func(_, s *member) { s.Directory.FrailLinks = []string{"/srv/main/pg_wal"} },
 		"no storage pool":   func(_, s *member) { s.host.EnforcingPools = []string{model.DefaultPool} },
 		"belongs to pgctl":  func(p, _ *member) { p.Directory.OfPgctl = true },
-		"postgres_user":     func(p, _ *member) { p.Directory.Owner = "dba" },
 		"port 8008":         func(_, s *member) { s.taken = map[int]string{8008: "other"} },
 		"differ in port":    func(_, s *member) { s.Server.Current["port"] = "5433" },
 		"several members":   func(p, s *member) { s.host = p.host },

@@ -1,5 +1,5 @@
-// Package preflight is the dry run of an adoption. The host of each member gathers facts in a child job that runs as
-// root, and a server judges them and derives the cluster. Only [Examiner.Recover] changes anything.
+// Package preflight is the dry run of an adoption. The host of each member gathers facts in a child job, which acts as
+// the host's postgres_user. A server judges them and derives the cluster. Only [Examiner.Recover] changes anything.
 package preflight
 
 import (
@@ -226,11 +226,16 @@ func takenPorts(state *raftstore.State, host string) map[int]string {
 
 func (s *Examiner) examineHere(ctx context.Context, _ string, t target) (f facts, err error) {
 	c := &s.env.Config
-	request := jobRequest{Target: t, User: c.PostgresUser, Pools: map[string]string{"": c.DataDir}}
+	request := jobRequest{Target: t, Pools: map[string]string{"": c.DataDir}}
 	for name, pool := range c.Pools {
 		if !pool.Enforces() {
 			request.Pools[name] = pool.Path
 		}
+	}
+
+	request.User.Credential, err = s.env.Postgres.Credential(0)
+	if err != nil {
+		return f, err
 	}
 
 	name := fmt.Sprint(jobName, "-", s.jobs.Add(1))

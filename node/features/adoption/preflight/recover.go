@@ -14,6 +14,7 @@ import (
 	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/foreign"
 	"github.com/pgctl/pgctl/postgres/pgdata"
 	"github.com/pgctl/pgctl/postgres/wal"
 	"github.com/pgctl/pgctl/system/process"
@@ -61,9 +62,14 @@ func (s *Examiner) recoverHere(ctx context.Context, _ string, r recoverRequest) 
 		return none, err
 	}
 
-	var local process.Local
+	user := foreign.User{Credential: credential}
 	dir := r.Directory.Path
-	pid, started, _, running := local.Find(dir)
+	if err := user.CheckOwns(dir); err != nil {
+		return none, model.Errorf(model.CodeRefused, "%w", err)
+	}
+
+	var local process.Local
+	pid, started, _, running := user.Postmaster(dir)
 	if !running {
 		pid, err = s.start(ctx, r, credential)
 		if err != nil {
@@ -73,7 +79,7 @@ func (s *Examiner) recoverHere(ctx context.Context, _ string, r recoverRequest) 
 	}
 
 	for local.Alive(pid, started) {
-		if _, _, status, _ := local.Find(dir); status == "ready" && !isRestored(userfs.As(credential), dir) {
+		if _, _, status, _ := user.Postmaster(dir); status == "ready" && !isRestored(user.Files(), dir) {
 			return none, nil
 		}
 		select {
@@ -105,7 +111,10 @@ func (s *Examiner) start(ctx context.Context, r recoverRequest, credential *sysc
 	}
 	log := filepath.Join(d.Path, recoveryLog)
 	if !s.env.Postgres.Units {
-		pid, _, err = process.Local{}.Start(ctx, c.Path, c.Args, c.Env, c.Dir, log, credential)
+		err = process.WithoutNewPrivileges(func() (err error) {
+			pid, _, err = process.Local{}.Start(ctx, c.Path, c.Args, c.Env, c.Dir, log, credential)
+			return err
+		})
 		return pid, err
 	}
 

@@ -36,10 +36,6 @@ func (j *judgement) checkDirectory(m *member) {
 		j.refuse("%s on %s already belongs to pgctl; if it is a restored copy, remove its %s",
 			d.Path, m.host.Name, control.MarkerName)
 	}
-	if d.Owner != d.WantedOwner {
-		j.refuse("%s on %s belongs to OS user %s, but the host's postgres_user is %s",
-			d.Path, m.host.Name, d.Owner, d.WantedOwner)
-	}
 
 	for _, path := range d.Mounts {
 		j.refuse("%s on %s is a mount point, so the data directory cannot be renamed; mount the disk elsewhere, and keep "+

@@ -12,7 +12,6 @@ import (
 	"github.com/pgctl/pgctl/postgres/hba"
 	"github.com/pgctl/pgctl/postgres/source"
 	"github.com/pgctl/pgctl/postgres/wal"
-	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // currentSettings are needed even where they have their defaults.
@@ -51,8 +50,8 @@ const badLinesSQL = `select array(
 	union all select concat('pg_hba.conf:', line_number) from pg_hba_file_rules where type is null
 	union all select concat('pg_ident.conf:', line_number) from pg_ident_file_mappings where error is not null)`
 
-func examineServer(ctx context.Context, dir string, p *foreign.Patroni) (s server, err error) {
-	connect := func(database string) (*pgx.Conn, error) { return foreign.Connect(ctx, dir, p, database) }
+func examineServer(ctx context.Context, user foreign.User, dir string, p *foreign.Patroni) (s server, err error) {
+	connect := func(database string) (*pgx.Conn, error) { return user.Connect(ctx, dir, p, database) }
 	s.Description, err = source.Describe(ctx, dir, connect)
 	if err != nil {
 		return s, err
@@ -74,11 +73,13 @@ func examineServer(ctx context.Context, dir string, p *foreign.Patroni) (s serve
 	}
 	s.Addresses = resolveAddresses(ctx, s.Current["listen_addresses"])
 
-	files := userfs.OwnerOf(dir)
-	reader := hba.Reader{
-		ReadFile: func(path string) ([]byte, error) { return files.ReadFile(foreign.RealPath(path)) },
-		Glob:     files.Glob,
+	for _, name := range splitList(s.Current["unix_socket_directories"]) {
+		if user.Files().MayCreateIn(foreign.Resolve(dir, name)) != nil {
+			s.UnusableDirs = append(s.UnusableDirs, name)
+		}
 	}
+
+	reader := hba.Reader{ReadFile: user.ReadFile, Glob: user.Files().Glob}
 	s.HBA, err = reader.Lines(s.Current["hba_file"])
 	if err != nil {
 		return s, err

@@ -13,7 +13,6 @@ import (
 	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 
-	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/foreign"
 	"github.com/pgctl/pgctl/system/userfs"
 )
@@ -60,14 +59,17 @@ func hasStuckWatchdog(pid int) bool {
 	return false
 }
 
-// companionsOf returns the vip-managers and confds of this host that follow the cluster of p.
-func companionsOf(ctx context.Context, p *foreign.Patroni) (all []companion) {
-	processes, _ := foreign.Processes("vip-manager", "confd") // /proc could be listed to find p
-	for _, process := range processes {
-		if model.OSUser(process.UID).Valid() { // a tenant's
-			continue
-		}
+var companionPrograms = []string{"vip-manager", "confd"}
 
+// companionsOf returns the vip-managers and confds that follow the cluster of p, and run as its user or as root.
+func companionsOf(ctx context.Context, p *foreign.Patroni) (all []companion) {
+	processes, _ := p.User.Processes(companionPrograms...) // /proc could be listed to find p
+	if own := (foreign.User{}); own.ID() != p.User.ID() {
+		ofRoot, _ := own.Processes(companionPrograms...)
+		processes = append(processes, ofRoot...)
+	}
+
+	for _, process := range processes {
 		c := companion{Program: filepath.Base(process.Args[0])}
 		if c.Program == "vip-manager" {
 			c.VirtualIP = virtualIPOf(process, p)
@@ -107,7 +109,7 @@ func virtualIPOf(manager foreign.Process, p *foreign.Patroni) string {
 // watchesScope reports whether a template resource of confd names the keys of a cluster.
 func watchesScope(confd foreign.Process, scope string) bool {
 	dir := foreign.Resolve(confd.Dir, cmp.Or(flagValue(confd.Args, "confdir"), "/etc/confd"))
-	paths, _ := userfs.Own.Glob(filepath.Join(dir, "conf.d", "*.toml")) // there are few
+	paths, _ := confd.User.Files().Glob(filepath.Join(dir, "conf.d", "*.toml")) // there are few
 	for _, path := range append(paths, filepath.Join(dir, "confd.toml")) {
 		text, _ := confd.ReadFile(path) // neither could confd
 		if strings.Contains(string(text), "/"+scope+"/") || strings.Contains(string(text), "/"+scope+`"`) {

@@ -63,6 +63,10 @@ func (j *judgement) warnAboutPatroni(m *member) {
 			j.warn("confd on %s will be stopped, so the files that it writes, such as HAProxy's, stay as they are", m.host.Name)
 		}
 	}
+	for _, program := range m.Strangers {
+		j.warn("a %s on %s is ignored, since it runs neither as root nor as postgres_user; if it follows this cluster, "+
+			"stop it yourself and declare its address, if any, as a virtual IP", program, m.host.Name)
+	}
 }
 
 // listRisks names what is wrong today, with or without pgctl.
