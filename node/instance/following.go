@@ -112,6 +112,7 @@ func (s *followingSteps) conninfo(r route, addresses []model.Address, name strin
 		Name:     name,
 		Passfile: s.pg.SourceAccessFile(),
 		CA:       r.caFile,
+		Files:    s.pg.Files(),
 		Outside:  &config.Outside{User: r.login.User, SSLMode: r.login.SSLMode, Ports: ports},
 	}
 }

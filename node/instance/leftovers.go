@@ -41,10 +41,10 @@ func (j *Janitor) Leftovers(cluster string) (all []Leftover, err error) {
 		case !ok:
 		case released && cluster == "" && !userfs.Own.Exists(filepath.Join(dir, "pgdata")):
 			all = append(all, Leftover{Kind: api.LeftoverReleased, Path: dir, Instance: local.Instance})
-		case !released && cluster == "" && isUnknown(state, dir, local):
+		case !released && cluster == "" && j.isUnknown(state, dir, local):
 			all = append(all, Leftover{
 				Kind: api.LeftoverUnknown, Path: dir, Instance: local.Instance, Incarnation: local.Incarnation,
-				Refusal: reasonInUse(dir, local),
+				Refusal: j.reasonInUse(dir, local),
 			})
 		case !released && model.BaseName(local.Cluster) == cluster:
 			all = append(all, j.leftoversIn(state, dir, local)...)
@@ -57,7 +57,7 @@ func (j *Janitor) Leftovers(cluster string) (all []Leftover, err error) {
 func (j *Janitor) leftoversIn(state *raftstore.State, dir string, local ha.Local) []Leftover {
 	c, _ := state.Cluster(state.ClusterOf(local.Instance))
 	assigned, _ := state.Instance(local.Instance)
-	if _, purged := purgeable(state, dir); purged || c.Status.Restore.Prepares(local.Incarnation) {
+	if _, purged := j.purgeable(state, dir); purged || c.Status.Restore.Prepares(local.Incarnation) {
 		return nil
 	}
 	if assigned.Incarnation == local.Incarnation {
@@ -69,7 +69,7 @@ func (j *Janitor) leftoversIn(state *raftstore.State, dir string, local ha.Local
 		Path:        dir,
 		Instance:    local.Instance,
 		Incarnation: local.Incarnation,
-		Refusal:     reasonNotToDelete(state, &c, dir, local),
+		Refusal:     j.reasonNotToDelete(state, &c, dir, local),
 	}
 	switch {
 	case c.WasReplaced(local.Incarnation) || strings.HasSuffix(dir, model.ReplacedSuffix):
@@ -101,7 +101,7 @@ func (j *Janitor) keptWAL(dir string, local ha.Local) (all []Leftover) {
 		Options: control.Options{WALRoot: walRoot, Name: local.Instance, Incarnation: local.Incarnation},
 	}
 	pgdata := filepath.Join(dir, "pgdata")
-	inUse, _ := userfs.OwnerOf(pgdata).Readlink(filepath.Join(pgdata, "pg_wal")) // an operator may have linked one
+	inUse, _ := j.filesOf(dir).Readlink(filepath.Join(pgdata, "pg_wal")) // an operator may have linked one
 	for _, path := range pg.OrphanedWAL() {
 		if filepath.Base(path) != filepath.Base(inUse) {
 			all = append(all, Leftover{Kind: api.LeftoverOrphanedWAL, Path: path, Instance: local.Instance})
@@ -111,10 +111,10 @@ func (j *Janitor) keptWAL(dir string, local ha.Local) (all []Leftover) {
 }
 
 // reasonNotToDelete returns why the directory of an unassigned incarnation must stay, or "".
-func reasonNotToDelete(state *raftstore.State, c *model.Cluster, dir string, local ha.Local) string {
+func (j *Janitor) reasonNotToDelete(state *raftstore.State, c *model.Cluster, dir string, local ha.Local) string {
 	l, _ := state.Leadership(c.Name)
 	hadSystem := func(g model.Generation) bool { return g.Leadership.SystemID == local.SystemID }
-	switch inUse := reasonInUse(dir, local); {
+	switch inUse := j.reasonInUse(dir, local); {
 	case inUse != "":
 		return inUse
 	case hasOutbox(dir):
@@ -130,11 +130,11 @@ func reasonNotToDelete(state *raftstore.State, c *model.Cluster, dir string, loc
 }
 
 // reasonInUse returns who else may need dir, or "".
-func reasonInUse(dir string, local ha.Local) string {
+func (j *Janitor) reasonInUse(dir string, local ha.Local) string {
 	switch {
 	case isRunning(dir):
 		return "PostgreSQL is running in it"
-	case !hasOwnData(dir, local):
+	case !j.hasOwnData(dir, local):
 		return "it holds a data directory that pgctl did not create"
 	}
 	return ""

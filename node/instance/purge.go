@@ -56,7 +56,7 @@ func (j *Janitor) removePurged(ctx context.Context, _ service.Key) (time.Duratio
 			}
 		}
 
-		local, ok := purgeable(j.Store.State(), dir) // reread the store: it may be restored during a long removal
+		local, ok := j.purgeable(j.Store.State(), dir) // reread the store: it may be restored during a long removal
 		if !ok || ctx.Err() != nil {
 			continue
 		}
@@ -87,14 +87,14 @@ func (j *Janitor) removePurged(ctx context.Context, _ service.Key) (time.Duratio
 
 // purgeable reports whether dir holds an incarnation of a purged cluster. Both the state file and the marker
 // inside the data directory, if that still exists, must have the cluster's name and system identifier.
-func purgeable(state *raftstore.State, dir string) (local ha.Local, ok bool) {
+func (j *Janitor) purgeable(state *raftstore.State, dir string) (local ha.Local, ok bool) {
 	local, ok = identify(dir)
 	if !ok {
 		return local, false
 	}
 
 	purged := state.IsPurged(local.Cluster, local.SystemID, local.Incarnation)
-	discardedAndArchived := isDiscarded(state, dir, local) && !hasOutbox(dir)
+	discardedAndArchived := j.isDiscarded(state, dir, local) && !hasOutbox(dir)
 	unwanted := purged || discardedAndArchived || isAbandonedBuild(state, dir, local)
 	if !unwanted || outlivesStore(state, dir) {
 		return local, false
@@ -104,7 +104,7 @@ func purgeable(state *raftstore.State, dir string) (local ha.Local, ok bool) {
 	if i, assigned := state.Instance(local.Instance); assigned && i.Incarnation == local.Incarnation {
 		return local, false
 	}
-	return local, hasOwnData(dir, local)
+	return local, j.hasOwnData(dir, local)
 }
 
 // identify reads the state of the incarnation in dir, which may have been set aside, and reports whether it is valid
@@ -123,17 +123,20 @@ func identify(dir string) (local ha.Local, ok bool) {
 }
 
 // hasOwnData reports whether the data directory in dir is absent, or has a marker that matches the state file.
-func hasOwnData(dir string, local ha.Local) bool {
+func (j *Janitor) hasOwnData(dir string, local ha.Local) bool {
 	pgdata := filepath.Join(dir, "pgdata")
-	marker, err := userfs.OwnerOf(pgdata).ReadFile(filepath.Join(pgdata, "pgctl.incarnation"))
-	if errors.Is(err, os.ErrNotExist) {
-		_, err = userfs.Own.Lstat(pgdata)
-		return errors.Is(err, os.ErrNotExist) // an interrupted removal has already renamed pgdata
+	if _, err := userfs.Own.Lstat(pgdata); errors.Is(err, os.ErrNotExist) {
+		return true // an interrupted removal has already renamed it
 	}
+
+	marker, err := j.filesOf(dir).ReadFile(filepath.Join(pgdata, "pgctl.incarnation"))
 	var data struct{ Cluster, SystemID string }
 	return err == nil && json.Unmarshal(marker, &data) == nil &&
 		data.Cluster == local.Cluster && (data.SystemID == local.SystemID || local.SystemID == "") // not registered yet
 }
+
+// filesOf returns the file system as the OS user of the incarnation in dir may access it.
+func (j *Janitor) filesOf(dir string) userfs.Files { return control.FilesOf(dir, j.Deps.OSUser, 0) }
 
 // removeDir kills an incarnation's processes and deletes its tablespaces, WAL and directory. It renames pgdata first
 // and deletes the state file last, so that an interrupted removal is resumed.

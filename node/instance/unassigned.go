@@ -57,7 +57,7 @@ func (j *Janitor) stopUnassignedOnce(ctx context.Context, reported map[string]st
 				reported[dir] = err.Error()
 				j.eventf(model.SeverityError, model.EventArchiveGap, local, "%v", err)
 			}
-			if isUnknown(j.Store.State(), dir, local) && reported[dir] == "" {
+			if j.isUnknown(j.Store.State(), dir, local) && reported[dir] == "" {
 				reported[dir] = "unknown"
 				j.eventf(model.SeverityError, model.EventInstanceUnassigned, local,
 					"the store does not know cluster %s; the data of %s is kept in %s", local.Cluster, local.Instance, dir)
@@ -68,7 +68,7 @@ func (j *Janitor) stopUnassignedOnce(ctx context.Context, reported map[string]st
 		// Read the store again after the process check: an agent starts only what is already assigned.
 		state := j.Store.State()
 		reason, unassigned := checkUnassigned(state, j.Deps.Host, local)
-		switch _, purged := purgeable(state, dir); {
+		switch _, purged := j.purgeable(state, dir); {
 		case !unassigned, purged: // RemovePurged stops the latter
 			continue
 		case reason == "":
@@ -83,11 +83,11 @@ func (j *Janitor) stopUnassignedOnce(ctx context.Context, reported map[string]st
 }
 
 // isUnknown reports whether dir has data of a cluster that the store neither has nor allows to be deleted.
-func isUnknown(state *raftstore.State, dir string, local ha.Local) bool {
+func (j *Janitor) isUnknown(state *raftstore.State, dir string, local ha.Local) bool {
 	if _, known := state.Cluster(model.BaseName(local.Cluster)); known || local.SystemID == "" {
 		return false
 	}
-	_, purged := purgeable(state, dir)
+	_, purged := j.purgeable(state, dir)
 	return !purged
 }
 

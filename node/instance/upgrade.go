@@ -70,14 +70,14 @@ func (s *bootstrapSteps) replacedDir(old model.Instance) string {
 
 // isDiscarded reports whether dir holds an incarnation that has been set aside and is no longer wanted. That includes
 // one that was given up after a rollback because an upgrade had linked its files, and disabled it.
-func isDiscarded(state *raftstore.State, dir string, local ha.Local) bool {
+func (j *Janitor) isDiscarded(state *raftstore.State, dir string, local ha.Local) bool {
 	c, _ := state.Cluster(local.Cluster)
 	l, _ := state.Leadership(local.Cluster)
 	if !strings.Contains(filepath.Base(dir), retiredInfix) {
 		return strings.HasSuffix(dir, model.ReplacedSuffix) && c.WasDiscarded(local.Incarnation)
 	}
 
-	files := userfs.OwnerOf(filepath.Join(dir, "pgdata"))
+	files := j.filesOf(dir)
 	_, missing := files.Lstat(filepath.Join(dir, "pgdata/global/pg_control"))
 	_, err := files.Lstat(filepath.Join(dir, "pgdata/global/pg_control.old"))
 	return err == nil && os.IsNotExist(missing) && len(c.Status.Replaced) > 0 && l.Phase == model.Steady
@@ -92,7 +92,7 @@ func explainsFailedUpgrade(c *model.Cluster, dir string) bool {
 	if !c.Status.Upgrade.In(model.UpgradeFailed) || !strings.HasSuffix(dir, model.ReplacedSuffix) {
 		return false
 	}
-	logs, _ := userfs.OwnerOf(filepath.Join(dir, logDir)).ReadDir(filepath.Join(dir, logDir)) // it may be missing
+	logs, _ := userfs.Own.ReadDir(filepath.Join(dir, logDir)) // it may be missing
 	return len(logs) > 0
 }
 

@@ -17,6 +17,9 @@ type Upstream struct {
 	CA       string
 	Bulk     bool // use long timeouts, for base backups and pg_rewind
 
+	// Files reads Passfile and CA as the OS user who controls them. The daemon needs it to connect by itself.
+	Files interface{ ReadFile(string) ([]byte, error) } `json:"-"`
+
 	anyCertificate bool
 
 	Outside *Outside // set in a standby cluster, whose data has no ReplicationRole of its own

@@ -176,7 +176,7 @@ func (h *Handle) stagingDir() string { return h.PGData() + ".new" }
 // Upstream returns the parameters for connecting to host and port with this instance's credentials and the
 // given application_name.
 func (h *Handle) Upstream(host string, port int, name string) config.Upstream {
-	u := config.Upstream{Host: host, Port: port, Name: name, Passfile: h.Passfile(), CA: h.TLS().CA}
+	u := config.Upstream{Host: host, Port: port, Name: name, Passfile: h.Passfile(), CA: h.TLS().CA, Files: h.Files()}
 	if h.HostCertificates != nil && h.HostCertificates() {
 		return u.WithAnyCertificate()
 	}

@@ -1,11 +1,13 @@
 package control
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"syscall"
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/system/userfs"
@@ -23,6 +25,15 @@ func UserOf(dir string, fallback model.OSUser) model.OSUser {
 		return u
 	}
 	return 0
+}
+
+// FilesOf is like [Handle.Files] for the incarnation in dir, which may have been renamed. postgres is Options.OSUser,
+// and fallback is as in UserOf.
+func FilesOf(dir, postgres string, fallback model.OSUser) userfs.Files {
+	if user := UserOf(dir, fallback); user != 0 && os.Geteuid() == 0 {
+		return userfs.As(&syscall.Credential{Uid: uint32(user), Gid: uint32(user)})
+	}
+	return userfs.Named(cmp.Or(postgres, "postgres"))
 }
 
 // Sockets returns the directory of the instance's Unix socket. A cluster with its own OS user has one that nobody else

@@ -4,13 +4,11 @@ import (
 	"bytes"
 	"crypto/x509"
 	"fmt"
-	"path/filepath"
 
 	"github.com/jackc/pgpassfile"
 	"github.com/jackc/pgx/v5"
 
 	"github.com/pgctl/pgctl/postgres/config"
-	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // parseUpstream is like pgx.ParseConfig for the connection string of u. The instance's OS user controls the files that
@@ -25,7 +23,7 @@ func parseUpstream(u config.Upstream) (*pgx.ConnConfig, error) {
 		return nil, err
 	}
 
-	text, _ := userfs.OwnerOf(u.Passfile).ReadFile(u.Passfile) // the server reports a missing password
+	text, _ := u.Files.ReadFile(u.Passfile) // the server reports a missing password
 	if passfile, err := pgpassfile.ParsePassfile(bytes.NewReader(text)); err == nil {
 		cfg.Password = passfile.FindPassword(cfg.Host, fmt.Sprint(cfg.Port), cfg.Database, cfg.User)
 	}
@@ -33,18 +31,18 @@ func parseUpstream(u config.Upstream) (*pgx.ConnConfig, error) {
 	if u.CA == "" {
 		return cfg, nil
 	}
-	return cfg, trustOnly(cfg, u.CA)
+	return cfg, trustOnly(cfg, u)
 }
 
-// trustOnly makes the certificates in a PEM file the roots for all hosts of cfg.
-func trustOnly(cfg *pgx.ConnConfig, caFile string) error {
-	text, err := userfs.OwnerOf(filepath.Dir(caFile)).ReadFile(caFile)
+// trustOnly makes the certificates in u.CA the roots for all hosts of cfg.
+func trustOnly(cfg *pgx.ConnConfig, u config.Upstream) error {
+	text, err := u.Files.ReadFile(u.CA)
 	if err != nil {
 		return err
 	}
 	roots := x509.NewCertPool()
 	if !roots.AppendCertsFromPEM(text) {
-		return fmt.Errorf("%s has no certificate", caFile)
+		return fmt.Errorf("%s has no certificate", u.CA)
 	}
 
 	if cfg.TLSConfig != nil {

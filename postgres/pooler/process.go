@@ -109,6 +109,14 @@ func (p Process) credential() (*syscall.Credential, error) {
 	return &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}, errors.Join(uidErr, gidErr)
 }
 
+// files returns the file system as the user of credential may access it.
+func (p Process) files() userfs.Files {
+	if p.User != 0 && p.Units && os.Getuid() == 0 {
+		return userfs.As(&syscall.Credential{Uid: uint32(p.User), Gid: uint32(p.User)})
+	}
+	return userfs.Named(p.OSUser)
+}
+
 // WriteConfig writes the configuration files. They take effect with Start or Reload.
 func (p Process) WriteConfig(c Config) (changed bool, err error) {
 	return p.write(map[string][]byte{iniFile: []byte(c.ini(p.dir(), p.Port)), hbaFile: []byte(c.hba())})
@@ -133,7 +141,7 @@ func (p Process) WriteFile(name string, text []byte) error {
 
 // ReadFile returns a file in the process's directory, or nil if it cannot be read.
 func (p Process) ReadFile(name string) []byte {
-	text, err := userfs.OwnerOf(p.dir()).ReadFilePrefix(filepath.Join(p.dir(), name), maxFileSize)
+	text, err := p.files().ReadFilePrefix(filepath.Join(p.dir(), name), maxFileSize)
 	if err != nil {
 		return nil
 	}
@@ -158,7 +166,7 @@ func (p Process) isForeign(name string) bool {
 	if !p.Units {
 		return false
 	}
-	info, err := userfs.OwnerOf(p.dir()).Lstat(filepath.Join(p.dir(), name))
+	info, err := p.files().Lstat(filepath.Join(p.dir(), name))
 	if err != nil {
 		return false
 	}

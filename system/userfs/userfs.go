@@ -11,8 +11,6 @@ import (
 	"strconv"
 	"sync"
 	"syscall"
-
-	"github.com/pgctl/pgctl/model"
 )
 
 // Files is the file system as one OS user may access it. What it creates belongs to that user.
@@ -38,46 +36,30 @@ func As(user *syscall.Credential) Files {
 	return Files{user: user}
 }
 
-// OwnerOf returns the Files of the owner of dir, who must be unable to replace dir itself. If dir cannot be examined,
-// every call fails with that error. Without root, it returns Own.
-func OwnerOf(dir string) Files {
+// accounts holds a *syscall.Credential by name, so that /etc/group is not read for every file.
+var accounts sync.Map
+
+// Named returns the Files of an account. If that cannot be looked up, every call fails with the reason. Without root,
+// it returns Own.
+func Named(name string) Files {
 	if os.Geteuid() != 0 {
 		return Own
 	}
+	if known, ok := accounts.Load(name); ok {
+		return As(known.(*syscall.Credential))
+	}
 
-	var stat syscall.Stat_t
-	if err := syscall.Stat(dir, &stat); err != nil {
+	account, err := user.Lookup(name)
+	if err != nil {
 		return Files{err: err}
 	}
-	if stat.Uid == 0 {
-		return Own
-	}
-
-	credential, err := lookUp(stat.Uid)
-	return Files{user: credential, err: err}
-}
-
-// accounts holds a *syscall.Credential by user ID, so that /etc/group is not read for every file.
-var accounts sync.Map
-
-func lookUp(uid uint32) (*syscall.Credential, error) {
-	if known, ok := accounts.Load(uid); ok {
-		return known.(*syscall.Credential), nil
-	}
-
-	account, err := user.LookupId(fmt.Sprint(uid))
-	if err != nil && model.OSUser(uid).Valid() { // its first unit creates the account
-		return &syscall.Credential{Uid: uid, Gid: uid}, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-
 	credential, err := CredentialOf(account)
-	if err == nil {
-		accounts.Store(uid, credential)
+	if err != nil {
+		return Files{err: err}
 	}
-	return credential, err
+
+	accounts.Store(name, credential)
+	return As(credential)
 }
 
 // CredentialOf returns the IDs of an account and of all its groups. It fails if the groups cannot be listed.

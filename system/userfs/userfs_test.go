@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -160,19 +161,82 @@ func TestEntryStaysWithItsUser(t *testing.T) {
 
 func TestOwnerAndGroups(t *testing.T) {
 	own := home(t, tenantID)
-	must(t, OwnerOf(own).WriteFile(own+"/new", nil, durable.Options{}))
+	must(t, tenant.WriteFile(own+"/new", nil, durable.Options{}))
 	var stat syscall.Stat_t
 	must(t, syscall.Stat(own+"/new", &stat))
 	if int(stat.Uid) != tenantID || int(stat.Gid) != tenantID {
 		t.Errorf("the new file belongs to %d:%d", stat.Uid, stat.Gid)
 	}
 
-	if _, err := OwnerOf(own + "/missing").ReadFile(own + "/file"); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("reading as an unknown owner: %v", err)
+	if _, err := Named("no-such-user").ReadFile(own + "/file"); err == nil {
+		t.Error("an unknown user has read a file")
 	}
 
 	member := As(&syscall.Credential{Uid: uint32(otherID), Gid: uint32(otherID), Groups: []uint32{uint32(tenantID)}})
 	must(t, errorOf(member.ReadDir(own)))
+}
+
+func TestGive(t *testing.T) {
+	own := home(t, tenantID)
+	hidden := home(t, 0)
+	must(t, os.Chmod(hidden, 0o700))
+	must(t, os.Chown(hidden+"/file", tenantID, tenantID))
+	must(t, os.Symlink(hidden, own+"/planted"))
+	must(t, os.Chown(own+"/public/file", 0, 0))
+	before := snapshot(t, hidden)
+
+	to := durable.Owner{UID: otherID, GID: otherID}
+	must(t, tenant.Give(own+"/planted", tenantID, to))
+	if err := tenant.Give(own+"/planted/public", tenantID, to); !errors.Is(err, fs.ErrPermission) {
+		t.Errorf("a directory that the user cannot reach: %v", err)
+	}
+	must(t, Own.Give(own, tenantID, to))
+
+	for path, want := range map[string]int{"/.": otherID, "/file": otherID, "/public/link": otherID, "/public/file": 0} {
+		var stat syscall.Stat_t
+		must(t, syscall.Lstat(own+path, &stat))
+		if int(stat.Uid) != want || int(stat.Gid) != want {
+			t.Errorf("%s belongs to %d:%d, want %d", path, stat.Uid, stat.Gid, want)
+		}
+	}
+	if after := snapshot(t, hidden); after != before {
+		t.Errorf("root's directory was\n%sand is\n%s", before, after)
+	}
+}
+
+func TestDial(t *testing.T) {
+	path := home(t, tenantID) + "/socket"
+	listener, err := net.Listen("unix", path)
+	must(t, err)
+	defer listener.Close()
+	must(t, os.Chmod(path, 0o777))
+
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	before := threadState()
+	conn, err := tenant.Dial(t.Context(), "unix", path)
+	must(t, err)
+	defer conn.Close()
+	if after := threadState(); after != before {
+		t.Errorf("the thread had\n%sand has\n%s", before, after)
+	}
+
+	accepted, err := listener.Accept()
+	must(t, err)
+	defer accepted.Close()
+	file, err := accepted.(*net.UnixConn).File()
+	must(t, err)
+	defer file.Close()
+	peer, err := unix.GetsockoptUcred(int(file.Fd()), unix.SOL_SOCKET, unix.SO_PEERCRED)
+	must(t, err)
+	if int(peer.Uid) != tenantID || int(peer.Gid) != tenantID {
+		t.Errorf("the peer is %d:%d", peer.Uid, peer.Gid)
+	}
+
+	other := As(&syscall.Credential{Uid: uint32(otherID), Gid: uint32(otherID)})
+	if _, err := other.Dial(t.Context(), "unix", path); !errors.Is(err, fs.ErrPermission) {
+		t.Errorf("a socket that the user cannot reach: %v", err)
+	}
 }
 
 // threadState returns the IDs and capabilities of the calling thread.

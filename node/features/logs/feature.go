@@ -3,10 +3,13 @@ package logs
 import (
 	"path/filepath"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/node/service"
+	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // New returns the feature that shows and exports the logs of instances.
@@ -39,10 +42,15 @@ func New(env feature.Env, reader *Reader) feature.Feature {
 
 // NewReader returns the Reader of a daemon.
 func NewReader(env feature.Env) *Reader {
-	return &Reader{
-		Host:  env.Config.Name,
-		Store: env.Store,
-		Peers: env.Peers,
-		Path:  instance.NewDisks(env.Config).ServerLog,
+	disks := instance.NewDisks(env.Config)
+	locate := func(i model.Instance) (userfs.Files, string) {
+		var user model.OSUser
+		if c, _ := env.Store.State().Cluster(i.Cluster); env.Postgres.Units { // only units have a cluster's own user
+			user = c.Status.OSUser
+		}
+
+		path := disks.ServerLog(i)
+		return control.FilesOf(filepath.Dir(filepath.Dir(path)), env.Config.PostgresUser, user), path
 	}
+	return &Reader{Host: env.Config.Name, Store: env.Store, Peers: env.Peers, Locate: locate}
 }

@@ -7,7 +7,6 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"path/filepath"
 
 	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/system/userfs"
@@ -29,8 +28,8 @@ type segment struct {
 	head []byte // the first headSize bytes, or all
 }
 
-func openSegment(path string) (segment, error) {
-	file, err := userfs.OwnerOf(filepath.Dir(path)).Open(path)
+func openSegment(files userfs.Files, path string) (segment, error) {
+	file, err := files.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return segment{}, nil
 	}
@@ -71,12 +70,12 @@ func (s segment) close() {
 // logFile reads the rotated and the current file of a log as one.
 type logFile struct{ rotated, current segment }
 
-func openLog(path string) (*logFile, error) {
-	current, err := openSegment(path)
+func openLog(files userfs.Files, path string) (*logFile, error) {
+	current, err := openSegment(files, path)
 	if err != nil {
 		return nil, err
 	}
-	rotated, err := openSegment(path + ".1")
+	rotated, err := openSegment(files, path+".1")
 	if err != nil {
 		current.close()
 		return nil, err

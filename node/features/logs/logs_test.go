@@ -26,6 +26,7 @@ import (
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/raftstore"
 	"github.com/pgctl/pgctl/raftstore/storetest"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // newReader returns the reader of host db1, which runs shop-1.
@@ -39,7 +40,8 @@ func newReader(t *testing.T) (reader *logs.Reader, store *raftstore.Store, log s
 			{Name: "shop-1", Cluster: "shop", Host: "db1", Incarnation: "aaaaaaaa", Desired: model.DesiredRunning},
 		}})
 	logs.Must(t, err)
-	return &logs.Reader{Host: "db1", Store: store, Path: func(model.Instance) string { return log }}, store, log
+	locate := func(model.Instance) (userfs.Files, string) { return userfs.Own, log }
+	return &logs.Reader{Host: "db1", Store: store, Locate: locate}, store, log
 }
 
 func TestOnlyTheTeamReadsLogs(t *testing.T) {

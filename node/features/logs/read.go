@@ -11,6 +11,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/peer"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 const (
@@ -75,14 +76,14 @@ func (r record) encodedSize() int {
 }
 
 // readLog answers q from the log at path, whose time stamps are in location. A missing log is empty.
-func readLog(ctx context.Context, path string, location *time.Location, q query) (page, error) {
+func readLog(ctx context.Context, files userfs.Files, path string, location *time.Location, q query) (page, error) {
 	matches, err := q.filter()
 	if err != nil {
 		return page{}, err
 	}
 
 	for ctx.Err() == nil {
-		file, err := openLog(path)
+		file, err := openLog(files, path)
 		if err != nil {
 			return page{}, err
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 var epoch = time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
@@ -60,7 +61,7 @@ func newLog(t testing.TB, text string) string {
 
 func read(t testing.TB, path string, q query) page {
 	t.Helper()
-	p, err := readLog(t.Context(), path, time.UTC, q)
+	p, err := readLog(t.Context(), userfs.Own, path, time.UTC, q)
 	must(t, err)
 	return p
 }
@@ -180,7 +181,7 @@ func TestRotationInProgressRepeatsNothing(t *testing.T) {
 func TestSymbolicLinkIsRefused(t *testing.T) {
 	link := filepath.Join(t.TempDir(), "postgresql.log")
 	must(t, os.Symlink(newLog(t, "secret\n"), link))
-	if p, err := readLog(t.Context(), link, time.UTC, query{Limit: 1}); err == nil {
+	if p, err := readLog(t.Context(), userfs.Own, link, time.UTC, query{Limit: 1}); err == nil {
 		t.Errorf("read %v", messages(p))
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/raftstore"
+	"github.com/pgctl/pgctl/system/userfs"
 )
 
 const (
@@ -37,8 +38,8 @@ type Reader struct {
 	Host  string // name of this host
 	Store server.Store
 	Peers *peer.Client
-	// Path returns the text log of a local instance.
-	Path func(model.Instance) string
+	// Locate returns the path of the text log of a local instance, and the permissions with which to read it.
+	Locate func(model.Instance) (userfs.Files, string)
 
 	once  sync.Once
 	slots *share.Slots
@@ -99,7 +100,8 @@ func (r *Reader) readLocal(ctx context.Context, q query) (page, error) {
 		location = time.UTC
 	}
 	q.Limit = min(max(q.Limit, 1), maxLimit)
-	return readLog(ctx, r.Path(instance), location, q)
+	files, path := r.Locate(instance)
+	return readLog(ctx, files, path, location, q)
 }
 
 // parameter returns the value of a PostgreSQL parameter in the cluster's spec, or "".
