@@ -86,12 +86,6 @@ func (c *copier) try(ctx context.Context, s step) (done bool, err error) {
 	return err == nil, err
 }
 
-// resetPrivilegesSQL returns the statements that leave a relation to its owner alone, which is what the grants of a
-// dump start from. Default privileges and the scripts of extensions grant more.
-const resetPrivilegesSQL = `select format('revoke all on %s from %s cascade; grant all on %1$s to %3$s', oid::regclass,
-		string_agg(distinct case grantee when 0 then 'public' else grantee::regrole::text end, ', '), relowner::regrole)
-	from pg_class, aclexplode(nullif(relacl, '{}')) where oid = to_regclass($1) group by oid, relowner`
-
 func (c *copier) apply(ctx context.Context, s step) (err error) {
 	switch {
 	case s.Is("EXTENSION"):
@@ -102,15 +96,15 @@ func (c *copier) apply(ctx context.Context, s step) (err error) {
 		err = c.applyAsOwner(ctx, s)
 	}
 
-	if err == nil && (isRelation(s.Entry) || s.Is(kindMembership)) {
-		return c.live.runGenerated(ctx, resetPrivilegesSQL, s.Quoted())
+	if err == nil && (dump.IsRelation(s.Entry) || s.Is(kindMembership)) {
+		return c.live.ResetPrivileges(ctx, s.Quoted())
 	}
 	return err
 }
 
 func (c *copier) applyAsOwner(ctx context.Context, s step) error {
 	var relation string
-	if s.relation.Kind != "" && !isRelation(s.Entry) {
+	if s.relation.Kind != "" && !dump.IsRelation(s.Entry) {
 		relation = s.relation.Quoted()
 	}
 	owner, err := c.live.OwnerOf(ctx, relation, s.builder)
@@ -149,27 +143,20 @@ func storageSQL(e dump.Entry) string {
 
 // applyForeignKey adds or validates one, and bounds the time for which that holds up tables that are in use. Policies
 // that are forced on the owner would hide rows from the validation.
-func (c *copier) applyForeignKey(ctx context.Context, s step, owner session.Role, asOwner func(sql string) error) error {
-	forced, err := c.live.Column(ctx, `select oid::regclass::text from pg_class
-		where oid = any ($1::text[]::regclass[]) and relforcerowsecurity and not $2`, s.joined, owner.Superuser)
+func (c *copier) applyForeignKey(ctx context.Context, s step, owner session.Role, asOwner func(string) error) error {
+	joined := s.joined
+	if owner.Superuser {
+		joined = nil
+	}
+	forced, err := c.live.ForcingPolicies(ctx, joined)
 	if err != nil {
 		return err
 	}
 
-	var before, after string
 	if c.Table != "" && (s.Is("FK CONSTRAINT") || len(forced) > 0) {
-		before = "set local lock_timeout = '2s'; set local statement_timeout = '10s';"
+		if err := c.live.Run(ctx, "set local lock_timeout = '2s'; set local statement_timeout = '10s'"); err != nil {
+			return err
+		}
 	}
-	for _, table := range forced {
-		before += "alter table " + table + " no force row level security;"
-		after += "alter table " + table + " force row level security;"
-	}
-
-	if err := c.live.Run(ctx, before); err != nil {
-		return err
-	}
-	if err := asOwner(s.Create); err != nil {
-		return err
-	}
-	return c.live.Run(ctx, after)
+	return c.live.WithoutForcedPolicies(ctx, forced, func() error { return asOwner(s.Create) })
 }

@@ -131,7 +131,7 @@ func (t *tableCopy) reconnect(ctx context.Context, own, lost []step) error {
 
 	back, _ := partition(safe, func(s step) bool {
 		_, isAbsent := t.absent[s.Key()]
-		return !isAbsent && (s.Is("FK CONSTRAINT") || isRelation(s.Entry))
+		return !isAbsent && (s.Is("FK CONSTRAINT") || dump.IsRelation(s.Entry))
 	})
 	relations := slices.Concat(t.tables, t.sequences)
 	selected := map[string]bool{}

@@ -115,7 +115,7 @@ func (c *copier) withoutScripted(ctx context.Context, steps []step, members map[
 			return nil, err
 		case !exists:
 			rest = append(rest, s)
-		case isRelation(s.Entry):
+		case dump.IsRelation(s.Entry):
 			s.builder = ""
 			s.Create = ""
 			if s.Is("TABLE") {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"regexp"
 	"slices"
-	"strings"
 
 	"github.com/pgctl/pgctl/postgres/dump"
 	"github.com/pgctl/pgctl/postgres/session"
@@ -12,11 +11,11 @@ import (
 
 // The kinds of steps that a dump of the schema lacks.
 const (
-	kindRows       = "ROWS OF"
+	kindRows       = dump.KindRows
 	kindValue      = "VALUE OF"
 	kindOwner      = "OWNER OF"
-	kindValidation = "VALIDATION OF"
-	kindRefresh    = "REFRESH OF"
+	kindValidation = dump.KindValidation
+	kindRefresh    = dump.KindRefresh
 	kindMembership = "EXTENSION MEMBERSHIP OF"
 	kindPlace      = "ITS PLACE IN"
 )
@@ -41,13 +40,7 @@ type step struct {
 	position int    // in the plan
 	builder  string // the role that runs it, unless its relation exists and so has an owner
 	loans    []session.Loan
-	joined   []string // see joinedTables
-}
-
-func isTable(e dump.Entry) bool { return e.Is("TABLE", "FOREIGN TABLE") }
-
-func isRelation(e dump.Entry) bool {
-	return isTable(e) || e.Is("VIEW", "MATERIALIZED VIEW", "SEQUENCE")
+	joined   []string // see dump.Graph.JoinedTables
 }
 
 // isObject reports whether e has a row of its own in a catalog.
@@ -60,74 +53,13 @@ func part(relation dump.Entry, kind, sql string) dump.Entry {
 	}
 }
 
-// graph has the entries of a dump by their keys.
-type graph map[dump.Key]dump.Entry
-
-func (g graph) required(e dump.Entry) (all dump.Entries) {
-	for _, key := range e.Requires {
-		if other, found := g[key]; found {
-			all = append(all, other)
-		}
-	}
-	return all
-}
-
-// used is like required, with the types of the columns for rows, and with what a constraint needs for its validation.
-func (g graph) used(e dump.Entry) dump.Entries {
-	all := g.required(e)
-	if e.Is(kindRows, kindValidation) {
-		for _, subject := range g.required(e) {
-			all = append(all, g.required(subject)...)
-		}
-	}
-	return all
-}
-
-// joinedTables returns the tables of a foreign key that e adds or validates.
-func (g graph) joinedTables(e dump.Entry) (names []string) {
-	for _, key := range append(g.required(e), e) {
-		if key.Is("FK CONSTRAINT") {
-			for _, table := range g.required(key).Where(isTable) {
-				names = append(names, table.Quoted())
-			}
-		}
-	}
-	return names
-}
-
-// relationOf returns the relation that e creates or is a part of, or the zero value.
-func (g graph) relationOf(e dump.Entry) (relation dump.Entry) {
-	if isRelation(e) {
-		return e
-	}
-
-	for _, other := range g.required(e) {
-		switch {
-		case e.IsAnnotation(), e.Is("INDEX ATTACH") && other.Is("INDEX", "CONSTRAINT"):
-			return g.relationOf(other)
-		case !isRelation(other):
-		case e.Is("INDEX", "STATISTICS"):
-			if strings.Contains(e.Create, " "+other.Quoted()+" USING ") || strings.Contains(e.Create, "FROM "+other.Quoted()) {
-				return other
-			}
-		case other.Schema != e.Schema, e.Is("PUBLICATION TABLE"):
-		case strings.HasPrefix(e.Name+" ", other.Name+" ") && len(other.Name) > len(relation.Name):
-			relation = other
-		}
-	}
-	return relation
-}
-
-// builders returns the role that creates each table. Attaching a table takes the ownership of both, so all of a tree
+// buildersOf returns the role that creates each table. Attaching a table takes the ownership of both, so all of a tree
 // have the same until phaseGrants. That is a superuser only if all their owners are.
-func (g graph) builders(all dump.Entries, superusers []string) map[dump.Key]string {
+func buildersOf(g dump.Graph, all dump.Entries, superusers []string) map[dump.Key]string {
 	related := map[dump.Key][]dump.Key{}
 	for _, e := range all {
-		if !e.Is("TABLE ATTACH") && (!isTable(e) || !strings.Contains(e.Create, "\nINHERITS (")) {
-			continue
-		}
-		child := g.relationOf(e).Key()
-		for _, other := range g.required(e).Where(isTable) {
+		child := g.RelationOf(e).Key()
+		for _, other := range g.Tree(e) {
 			related[child] = append(related[child], other.Key())
 			related[other.Key()] = append(related[other.Key()], child)
 		}
@@ -144,55 +76,12 @@ func (g graph) builders(all dump.Entries, superusers []string) map[dump.Key]stri
 			assign(other, builder)
 		}
 	}
-	for _, e := range all.Where(isTable) {
+	for _, e := range all.Where(dump.IsTable) {
 		if !slices.Contains(superusers, e.Owner) {
 			assign(e.Key(), e.Owner)
 		}
 	}
 	return builders
-}
-
-// hasExpressions reports whether e can make PostgreSQL call a function of its owner.
-func (g graph) hasExpressions(e dump.Entry) bool {
-	if e.Is("FUNCTION", "PROCEDURE", "AGGREGATE") { // a literal of a user's type can have a domain with a constraint
-		isType := func(other dump.Entry) bool { return other.Is("TYPE", "DOMAIN") || isRelation(other) }
-		return slices.ContainsFunc(g.required(e), isType)
-	}
-	return isTable(e) || e.Is("VIEW", "MATERIALIZED VIEW", "DOMAIN", "DEFAULT", "TABLE ATTACH", "INDEX", "INDEX ATTACH",
-		"CONSTRAINT", "CHECK CONSTRAINT", "FK CONSTRAINT", "STATISTICS", "TRIGGER", "POLICY", "RULE",
-		kindRows, kindValidation, kindRefresh)
-}
-
-// loansFor returns the privileges that PostgreSQL checks when e is created.
-func (g graph) loansFor(e, relation dump.Entry) []session.Loan {
-	loans := []session.Loan{loan("usage", "schema", e.Schema)}
-	if relation.Kind == "" || isRelation(e) || e.Is("INDEX", "CONSTRAINT", "STATISTICS", "RULE") {
-		loans = append(loans, loan("create", "schema", e.Schema))
-	}
-	if e.Tablespace != "" {
-		loans = append(loans, loan("create", "tablespace", e.Tablespace))
-	}
-
-	for _, other := range g.used(e) {
-		if other.Schema != "" && other.Schema != e.Schema {
-			loans = append(loans, loan("usage", "schema", other.Schema))
-		}
-
-		switch {
-		case other.Is("SCHEMA"):
-			loans = append(loans, loan("usage", "schema", other.Name))
-		case other.Is("TYPE", "DOMAIN"):
-			loans = append(loans, loan("usage", "type", other.Quoted()))
-		case other.Is("SERVER"):
-			loans = append(loans, loan("usage", "foreign server", other.Name))
-		case other.Is("TABLE") && e.Is("FK CONSTRAINT"):
-			loans = append(loans, loan("references", "table", other.Quoted()))
-		case other.Is("FUNCTION") && e.Is("TRIGGER") && strings.Contains(other.Create, `() RETURNS "trigger"`):
-			name := session.Quote(other.Schema, strings.TrimSuffix(other.Name, "()"))
-			loans = append(loans, loan("execute", "function", name+"()"))
-		}
-	}
-	return loans
 }
 
 // earliestPhase returns the phase of an entry whose requirements come no later.
@@ -232,17 +121,17 @@ func split(e dump.Entry) (all dump.Entries) {
 
 // plan returns the steps for the entries of a dump, in the order in which they are tried.
 func plan(all dump.Entries, superusers []string) (steps []step) {
-	g := graph(all.ByKey())
-	builders := g.builders(all, superusers)
+	g := dump.Graph(all.ByKey())
+	builders := buildersOf(g, all, superusers)
 	changesHands := func(e dump.Entry) bool { return cmp.Or(builders[e.Key()], e.Owner) != e.Owner }
 	phases := map[dump.Key]phase{}
 	add := func(e dump.Entry) {
-		s := step{Entry: e, relation: g.relationOf(e)}
+		s := step{Entry: e, relation: g.RelationOf(e)}
 		s.phase = earliestPhase(e, s.relation)
 		if e.Is(kindValidation) && changesHands(s.relation) {
 			s.phase = phaseIndexes
 		}
-		if e.Is("ACL", kindMembership) && isTable(s.relation) && builders[s.relation.Key()] == "" {
+		if e.Is("ACL", kindMembership) && dump.IsTable(s.relation) && builders[s.relation.Key()] == "" {
 			s.phase = phaseRows // a superuser's table needs no privileges, and the types of others may read it
 		}
 		for _, key := range e.Requires {
@@ -250,10 +139,10 @@ func plan(all dump.Entries, superusers []string) (steps []step) {
 		}
 		phases[e.Key()] = s.phase
 
-		if g.hasExpressions(e) {
+		if g.HasExpressions(e) {
 			s.builder = cmp.Or(builders[e.Key()], e.Owner, s.relation.Owner)
-			s.joined = g.joinedTables(e)
-			s.loans = g.loansFor(e, s.relation)
+			s.joined = g.JoinedTables(e)
+			s.loans = g.LoansFor(e, s.relation)
 		}
 		steps = append(steps, s)
 	}
@@ -283,8 +172,4 @@ func partition(steps []step, selected func(step) bool) (in, out []step) {
 		}
 	}
 	return in, out
-}
-
-func loan(privilege, class, object string) session.Loan {
-	return session.Loan{Privilege: privilege, Class: class, Object: object}
 }

@@ -93,42 +93,11 @@ func (s side) analyze(ctx context.Context, selected func(name string) bool) {
 	}
 }
 
-// authorSQL returns the statement that gives the table $1 to the role whose expressions it has inherited, if it is a
-// superuser's.
-const authorSQL = `with recursive lineage (oid, depth) as (select to_regclass($1)::oid, 0
-		union select inhparent, depth + 1 from lineage join pg_inherits on inhrelid = oid)
-	select format('alter table %s owner to %I', $1, rolname) from (select rolname, depth from lineage
-		join pg_class using (oid) join pg_roles r on r.oid = relowner where not rolsuper order by depth limit 1) nearest
-	where depth > 0`
-
-var errRollBack = errors.New("roll back")
-
-// digest returns the result of a query like compare.Table.DigestSQL. The relation's owner runs it, and sees all rows
-// whatever its privileges and policies are.
+// digest returns the result of a query like compare.Table.DigestSQL; see [session.Privileged.Summarize].
 func (s side) digest(ctx context.Context, relation, query string) (d compare.Digest, err error) {
-	err = s.Atomically(ctx, func() error {
-		if err := s.runGenerated(ctx, authorSQL, relation); err != nil {
-			return err
-		}
-		err := s.runGenerated(ctx, `select format('grant select on %s to %s', oid::regclass, relowner::regrole)
-				from pg_class where oid = to_regclass($1) and not has_table_privilege(relowner, oid, 'select')
-			union all select format('alter table %s no force row level security', oid::regclass)
-				from pg_class where oid = to_regclass($1) and relforcerowsecurity
-			union all select 'create temporary table pgctl_result (a bigint, b bigint);
-				grant insert on pg_temp.pgctl_result to public'`, relation)
-		if err != nil {
-			return err
-		}
-		if err := s.RunAsOwner(ctx, "insert into pg_temp.pgctl_result "+query, relation); err != nil {
-			return err
-		}
-		if err := s.QueryRow(ctx, "select a, b from pg_temp.pgctl_result").Scan(&d.Rows, &d.Checksum); err != nil {
-			return err
-		}
-		return errRollBack
+	err = s.Atomically(ctx, func() (err error) {
+		d.Rows, d.Checksum, err = s.Summarize(ctx, relation, query)
+		return err
 	})
-	if errors.Is(err, errRollBack) {
-		return d, nil
-	}
 	return d, err
 }

@@ -114,7 +114,7 @@ func (c *copier) readSteps(ctx context.Context, members map[string]member) ([]st
 	for _, e := range dumped {
 		definitions = append(definitions, e)
 		name := e.Quoted()
-		if m, isMember := members[name]; isMember && isRelation(e) {
+		if m, isMember := members[name]; isMember && dump.IsRelation(e) {
 			definitions = append(definitions, part(e, kindMembership, m.Rejoin))
 		}
 

@@ -126,6 +126,19 @@ func (e Entry) Undo() string {
 	return e.Drop
 }
 
+// SplitMembership returns e.Create without the statements that add its object to an extension, and those.
+func (e Entry) SplitMembership() (create, membership string) {
+	if !e.OfExtension {
+		return e.Create, ""
+	}
+	for _, line := range strings.Split(e.Create, "\n") {
+		if memberPattern.MatchString(line) {
+			membership += line
+		}
+	}
+	return memberPattern.ReplaceAllString(e.Create, ""), membership
+}
+
 // invertPrivileges leaves out the changes of the grantor, whose grants go with the grant option.
 func invertPrivileges(script string) string {
 	var inverse strings.Builder

@@ -225,22 +225,7 @@ func (e *editor) applyExtensions(ctx context.Context, subject string, wanted map
 	}
 }
 
-// foreignCodeSQL finds code of a lesser role on the search path of the script of extension $1 in schema $2. The script
-// runs as a superuser and could call it by accident, unless the extension is marked as trusted; see "Security
-// Considerations for Extensions" in the PostgreSQL manual.
-const foreignCodeSQL = `select pg_describe_object(class, o.oid, 0) || ' belongs to ' || quote_ident(rolname)
-	from pg_available_extensions a
-	join pg_available_extension_versions v on (v.name, v.version) = (a.name, a.default_version),
-	(select tableoid, oid, pronamespace, proowner from pg_proc
-		union all select tableoid, oid, oprnamespace, oprowner from pg_operator
-		union all select tableoid, oid, typnamespace, typowner from pg_type where typtype = 'd') o (class, oid, nsp, owner)
-	join pg_roles r on r.oid = owner
-	join pg_namespace n on n.oid = nsp
-	where a.name = $1 and not v.trusted and not rolsuper
-		and (nspname = $2 or nsp in (select extnamespace from pg_extension where extname = any(v.requires)))
-	order by 1 limit 1`
-
-// createExtension installs an extension unless foreignCodeSQL finds something. A lock keeps new code out meanwhile. It
+// createExtension installs an extension unless there is foreign code. A lock keeps new code out meanwhile. It
 // also holds up the DDL of applications, so it is taken only if the check has passed without it.
 func (e *editor) createExtension(ctx context.Context, subject, name, schema string) bool {
 	create := "create extension " + session.Quote(name) + " schema " + session.Quote(schema)
@@ -277,7 +262,7 @@ func (e *editor) checkForeignCode(ctx context.Context, extension, schema string)
 	}
 
 	var found string
-	switch err := e.conn.QueryRow(ctx, foreignCodeSQL, extension, schema).Scan(&found); {
+	switch err := e.conn.QueryRow(ctx, session.ForeignCodeSQL, extension, schema).Scan(&found); {
 	case errors.Is(err, pgx.ErrNoRows):
 		return nil
 	case err != nil:

@@ -23,3 +23,18 @@ func (p Profile) ForExtension(ctx context.Context, conn *pgx.Conn, extension str
 	p.setup = slices.Concat([]string{"set search_path = " + p.settings["search_path"]}, p.setup)
 	return p.With(Settings{"search_path": path}), err
 }
+
+// ForeignCodeSQL finds code of a lesser role on the search path of the script of extension $1 in schema $2. The script
+// runs as a superuser and could call it by accident, unless the extension is marked as trusted; see "Security
+// Considerations for Extensions" in the PostgreSQL manual.
+const ForeignCodeSQL = `select pg_describe_object(class, o.oid, 0) || ' belongs to ' || quote_ident(rolname)
+	from pg_available_extensions a
+	join pg_available_extension_versions v on (v.name, v.version) = (a.name, a.default_version),
+	(select tableoid, oid, pronamespace, proowner from pg_proc
+		union all select tableoid, oid, oprnamespace, oprowner from pg_operator
+		union all select tableoid, oid, typnamespace, typowner from pg_type where typtype = 'd') o (class, oid, nsp, owner)
+	join pg_roles r on r.oid = owner
+	join pg_namespace n on n.oid = nsp
+	where a.name = $1 and not v.trusted and not rolsuper
+		and (nspname = $2 or nsp in (select extnamespace from pg_extension where extname = any(v.requires)))
+	order by 1 limit 1`

@@ -10,7 +10,9 @@ import (
 type Privileged struct{ *pgx.Conn }
 
 // Run runs any number of statements.
-func (c Privileged) Run(ctx context.Context, sql string) error { return c.PgConn().Exec(ctx, sql).Close() }
+func (c Privileged) Run(ctx context.Context, sql string) error {
+	return c.PgConn().Exec(ctx, sql).Close()
+}
 
 // Column returns the result of a query with one column of text.
 func (c Privileged) Column(ctx context.Context, sql string, args ...any) ([]string, error) {

@@ -184,6 +184,7 @@ func Outside(application string) Profile {
 // a superuser, it fires no triggers and logs no statements.
 func Migration(application string) Profile {
 	p := Outside(application).With(Comparable()).With(Settings{
+		"search_path":        "pg_catalog, pg_temp", // or a user's temporary types would come first
 		"statement_timeout":  "0",
 		"synchronous_commit": "on",
 		"xmloption":          "content",

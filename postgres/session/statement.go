@@ -42,17 +42,7 @@ func (s Statement) Scan(ctx context.Context, conn *pgx.Conn, dest ...any) error 
 	if err != nil {
 		return err
 	}
-
-	results, err := conn.PgConn().Exec(ctx, execute).ReadAll()
-	if err != nil {
-		return err
-	}
-	if len(results) == 0 || len(results[len(results)-1].Rows) != 1 {
-		return errors.New("the query has not returned a single row")
-	}
-
-	last := results[len(results)-1]
-	return pgx.ScanRow(conn.TypeMap(), last.FieldDescriptions, last.Rows[0], dest...)
+	return Privileged{conn}.scanLast(ctx, execute, dest...)
 }
 
 func isAlreadyPrepared(err error) bool {
