@@ -22,7 +22,8 @@ type MigrationRequest struct {
 	AllowSlotLoss bool   `json:"allowSlotLoss,omitempty"` // agree that an upgrade loses the slots of consumers
 	DryRun        bool   `json:"dryRun,omitempty"`
 	Revision      uint64 `json:"revision,omitempty"` // if set, the cluster must still have this one
-	// Accept has the names of the differences that may stay, such as "shop/public.item".
+	// Accept has the names of the differences that may stay, such as "shop/public.item". One that ends in ":code" is a
+	// consent, which lasts for the rest of the migration. With one, a retry copies only if the link has failed.
 	Accept []string `json:"accept,omitempty"`
 	// Kind, if set, refuses the request for a migration of the other kind.
 	Kind model.MigrationKind `json:"kind,omitempty"`

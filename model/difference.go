@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 )
 
 // Difference is one way in which an object is not the same on two servers, A and B. In a migration, B is the copy.
@@ -24,6 +25,10 @@ type Difference struct {
 // Rows is the property of a difference in the contents of a table.
 const Rows = "rows"
 
+// OwnersCode is the property of an object whose owner's code a migration can only run with more rights than that role
+// has. Accepting its name is the consent to that.
+const OwnersCode = "code"
+
 // Values of a Difference without a property.
 const (
 	Present = "present"
@@ -32,9 +37,10 @@ const (
 
 // Name returns the name by which the differences of an object are accepted, as in "shop/public.item". Its rows have
 // their own, "shop/public.item:rows", so that nobody accepts their loss together with a detail of the definition.
+// So has its code, "shop/public.item:code".
 func (d Difference) Name() string {
-	if d.Property == Rows {
-		return d.path() + ":" + Rows
+	if d.Property == Rows || d.Property == OwnersCode {
+		return d.path() + ":" + d.Property
 	}
 	return d.path()
 }
@@ -64,4 +70,21 @@ func (d Difference) Describe(a, b string) string {
 // Unaccepted returns the differences whose names are not among the accepted ones.
 func Unaccepted(all []Difference, accepted []string) []Difference {
 	return slices.DeleteFunc(slices.Clone(all), func(d Difference) bool { return slices.Contains(accepted, d.Name()) })
+}
+
+// IsConsent reports whether a name is that of a difference with the property OwnersCode.
+func IsConsent(name string) bool { return strings.HasSuffix(name, ":"+OwnersCode) }
+
+// DescribeConsents returns a sentence with the reason for the first difference, and the flags that accept the first
+// few. There must be one.
+func DescribeConsents(needed []Difference) string {
+	const shown = 8
+	text := needed[0].Describe("", "") + "; this needs consent:"
+	for _, d := range needed[:min(shown, len(needed))] {
+		text += " --accept '" + strings.ReplaceAll(d.Name(), "'", `'\''`) + "'"
+	}
+	if len(needed) > shown {
+		text += fmt.Sprintf(", and %d more", len(needed)-shown)
+	}
+	return text
 }

@@ -69,6 +69,10 @@ type Migration struct {
 	// XIDNotes name the columns that held transaction IDs at the time of the copy. The plan of a cutover repeats them.
 	XIDNotes []string `json:"xidNotes,omitempty"`
 
+	// Consents names the objects whose owners' code may run with the rights of the migration, in either direction, as in
+	// "shop/public.item:code".
+	Consents []string `json:"consents,omitempty"`
+
 	Cutover MigrationCutover `json:"cutover,omitzero"` // the current or latest one
 	// SourceReadOnly is true if pgctl may have made the source of an import read-only.
 	SourceReadOnly bool `json:"sourceReadOnly,omitempty"`
@@ -155,6 +159,9 @@ func (m *Migration) In(phases ...MigrationPhase) bool {
 func (m *Migration) Is(kind MigrationKind) bool {
 	return m != nil && m.Kind == kind && m.Phase != MigrationEnding
 }
+
+// Accepted returns the names of the differences that the latest cutover has accepted, and the consents.
+func (m *Migration) Accepted() []string { return slices.Concat(m.Cutover.Accept, m.Consents) }
 
 // CutsOver reports whether m, which may be nil, has a cutover in progress.
 func (m *Migration) CutsOver() bool { return m.In(MigrationCuttingOver, MigrationFenced) }

@@ -57,10 +57,14 @@ func migrationRollbackCommand() *command {
 func migrationRetryCommand() *command {
 	return clientCommand(&command{
 		Name: "retry", ArgsUsage: "CLUSTER", Usage: "copy the data of a logical import again",
-		Description: withExamples("Replaces the data of the side that follows by that of the side that takes writes.",
-			"pgctl migration retry shop"),
+		Description: withExamples(
+			"Replaces the data of the side that follows by that of the side that takes writes.\n"+
+				"If that side only waits for consent, --accept lets it go on without a new copy.",
+			"pgctl migration retry shop",
+			"pgctl migration retry shop --accept app/public.item:code"),
 		Effect:  disrupts,
 		Timeout: longWaitTimeout,
+		Flags:   []cli.Flag{acceptFlag()},
 		Prints:  []any{api.UpgradePlan{}},
 	}, migrationAction(model.MigrationImport, api.MigrationRetry))
 }

@@ -37,7 +37,7 @@ func upgradeRetryCommand() *command {
 		Name: "retry", ArgsUsage: "CLUSTER", Usage: "continue a major upgrade that has failed or is held",
 		Description: withExamples(
 			"An upgrade that has failed, or has differences that are not accepted, is rehearsed again.\n"+
-				"An online upgrade copies the data again.",
+				"An online upgrade copies the data again, unless it only waits for the consent that --accept gives.",
 			"pgctl upgrade retry shop --accept 'app/public.checkpoints()'",
 			"pgctl upgrade retry shop --accept-losses"),
 		Effect:  disrupts,

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/jackc/pgx/v5"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/pgctl/pgctl/internal/clock"
@@ -164,7 +165,28 @@ func (d *databaseCutover) prepare(ctx context.Context) error {
 	if err := d.listTables(ctx); err != nil {
 		return err
 	}
+	if _, _, err := both(ctx, d.pair, prepareDigests); err != nil && !isRejection(err) {
+		return err
+	}
 	return d.copyOtherData(ctx)
+}
+
+// prepareDigests keeps the creation of temporary objects out of the pause, where it could also make an event trigger
+// write to From. It returns the owners of tables.
+func prepareDigests(ctx context.Context, conn *pgx.Conn) ([]string, error) {
+	c := session.Privileged{Conn: conn}
+	owners, err := c.Column(ctx, `select distinct pg_get_userbyid(relowner)::text from pg_class c
+		where relkind in ('r', 'm') and pg_has_role(relowner, 'usage') and `+userRelationSQL)
+	for _, name := range owners {
+		owner, err := c.OwnerOf(ctx, "", name)
+		if err == nil {
+			err = c.PrepareSummary(ctx, owner)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return owners, err
 }
 
 func (d *databaseCutover) listTables(ctx context.Context) error {

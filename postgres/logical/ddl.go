@@ -9,8 +9,8 @@ import (
 	"github.com/pgctl/pgctl/postgres/session"
 )
 
-// alterSQL returns the statements that turn an object into its new version in place. It returns false if that takes
-// dropping it, with all that depends on it.
+// alterSQL returns the statements that turn an object into its new version in place, apart from its owner. It returns
+// false if that takes dropping it, with all that depends on it.
 func alterSQL(present, wanted dump.Entry) (string, bool) {
 	switch {
 	case wanted.Is("EXTENSION"):
@@ -18,13 +18,13 @@ func alterSQL(present, wanted dump.Entry) (string, bool) {
 	case wanted.Is("CONSTRAINT"), present.AccessMethod != wanted.AccessMethod:
 		return "", false
 	case present.Create == wanted.Create:
-		return wanted.SetOwner(), true
+		return "", true
 	case wanted.Is("FUNCTION", "PROCEDURE"):
-		return strings.Replace(wanted.Create, "CREATE ", "CREATE OR REPLACE ", 1) + wanted.SetOwner(), true
+		return strings.Replace(wanted.Create, "CREATE ", "CREATE OR REPLACE ", 1), true
 	case wanted.Is("SEQUENCE") && strings.HasPrefix(wanted.Create, "CREATE SEQUENCE"):
 		const omitted = " AS bigint NO CYCLE;" // pg_dump names these only if they are otherwise
 		definition, _, _ := strings.Cut(strings.TrimPrefix(wanted.Create, "CREATE"), ";\n")
-		return "ALTER SEQUENCE " + wanted.Quoted() + omitted + "ALTER" + definition + ";" + wanted.SetOwner(), true
+		return "ALTER SEQUENCE " + wanted.Quoted() + omitted + "ALTER" + definition + ";", true
 	case wanted.Is("TYPE"):
 		return addLabelsSQL(present, wanted)
 	}
@@ -51,7 +51,7 @@ func addLabelsSQL(present, wanted dump.Entry) (string, bool) {
 			sql.WriteString(add + " BEFORE " + ahead[0] + ";")
 		}
 	}
-	return sql.String() + wanted.SetOwner(), wasEnum && isEnum && len(ahead) == 0
+	return sql.String(), wasEnum && isEnum && len(ahead) == 0
 }
 
 // obsolete returns the entries of To that must go: those that From has dropped or changed, and the tables that may lack
@@ -95,7 +95,7 @@ func isIdentity(e dump.Entry) bool {
 // precedesRows reports whether an entry is created before a new table is filled. The apply worker needs its indexes at
 // once. A partition is attached only afterwards, since it would otherwise get indexes with made-up names.
 func precedesRows(e dump.Entry) bool {
-	return (e.Section == dump.PreData && !e.Is("TABLE ATTACH")) || e.Is("INDEX", "CONSTRAINT")
+	return (isPreData(e) && !e.Is("TABLE ATTACH")) || e.Is("INDEX", "CONSTRAINT")
 }
 
 // tableNames returns the quoted names of the tables among entries.

@@ -21,6 +21,7 @@ var errAltered = errors.New("the schema keeps changing")
 // If From is fenced, tables are copied without being published.
 func (r *replica) followDDL(ctx context.Context, fenced bool) (err error) {
 	r.failures = nil
+	r.subscribed = true
 	r.record, err = r.loadRecord(ctx, r.to)
 	if err != nil {
 		return err
@@ -46,9 +47,6 @@ func (r *replica) followDDL(ctx context.Context, fenced bool) (err error) {
 	}
 	complete, err := r.addMissing(ctx, fenced)
 	if err != nil {
-		return err
-	}
-	if err := r.allowForRestrictions(ctx, r.to); err != nil {
 		return err
 	}
 
@@ -115,13 +113,18 @@ func (r *replica) alterInPlace(ctx context.Context) error {
 	}
 
 	failures, err := r.apply(ctx, altered, func(l loader, ctx context.Context, e dump.Entry) error {
-		return l.run(ctx, statements[e.Key()])
+		return l.alter(ctx, e, statements[e.Key()])
 	})
 	if err != nil {
 		return err
 	}
 	hopeless := func(f failure) bool {
 		return f.entry.Is("EXTENSION") || f.entry.Create == present[f.entry.Key()].Create
+	}
+	for _, f := range failures {
+		if _, held := errors.AsType[*consentError](f.err); held && hopeless(f) { // it would never be tried again
+			return f.err
+		}
 	}
 	r.record.learn(altered.Without(entriesOf(slices.DeleteFunc(failures, hopeless)))...)
 	return r.readPresent(ctx)
@@ -179,12 +182,7 @@ func (r *replica) drop(ctx context.Context, entries dump.Entries, failures []fai
 	entries = entries.Where(func(e dump.Entry) bool { return r.record.knows(e) || e.Is("TABLE") })
 	slices.Reverse(entries)
 	more, err := r.apply(ctx, entries, func(l loader, ctx context.Context, e dump.Entry) error {
-		sql := e.Undo()
-		if !r.record.knows(e) {
-			sql = "do " + session.Literal("begin lock table "+e.Quoted()+"; if exists (table "+e.Quoted()+") then "+
-				"raise 'the subscriber has such a table with rows of its own'; end if; end") + ";" + sql
-		}
-		return l.run(ctx, sql)
+		return l.drop(ctx, e, r.record.knows(e))
 	})
 	return append(failures, more...), err
 }

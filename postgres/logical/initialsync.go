@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -201,7 +202,7 @@ func (r *replica) createSlot(ctx context.Context, sender *client) (begin string,
 		return "", sender.wrap(err)
 	}
 
-	begin = "begin isolation level repeatable read read only; set transaction snapshot " + session.Literal(snapshot)
+	begin = beginSnapshotSQL + "set transaction snapshot " + session.Literal(snapshot)
 	if err := r.from.exec(ctx, begin); err != nil {
 		return "", err
 	}
@@ -240,7 +241,7 @@ func (r *replica) createTables(ctx context.Context, keepSchema bool) error {
 		return err
 	}
 
-	failures, err := r.create(ctx, func(e dump.Entry) bool { return e.Section == dump.PreData })
+	failures, err := r.create(ctx, isPreData)
 	if !slices.ContainsFunc(failures, func(f failure) bool { return f.entry.Is("EXTENSION", "TABLE") }) {
 		return err
 	}
@@ -249,6 +250,11 @@ func (r *replica) createTables(ctx context.Context, keepSchema bool) error {
 		reasons = append(reasons, f.String())
 	}
 	return refused("%s", some(reasons))
+}
+
+// isPreData includes the privileges on schemas, which the code of an owner needs for the rows.
+func isPreData(e dump.Entry) bool {
+	return e.Section == dump.PreData || (e.Is("ACL") && strings.HasPrefix(e.Name, "SCHEMA "))
 }
 
 func (r *replica) createIndexes(ctx context.Context) error {

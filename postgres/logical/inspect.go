@@ -16,6 +16,7 @@ type Inspection struct {
 	Databases  []string
 	Extensions Extensions
 	Settings   compare.Settings
+	Code       []OwnersCode // of each database
 
 	Obstacles []string // what rules the copy out, each with its fix
 	Losses    []string // data that will not come along
@@ -64,6 +65,14 @@ func Inspect(ctx context.Context, server Server, databases []string) (s Inspecti
 
 	err = s.addServer(ctx, c)
 	return s, err
+}
+
+// Consents returns what needs consent before a subscriber of that major version may apply changes.
+func (s *Inspection) Consents(major int) (all []model.Difference) {
+	for _, code := range s.Code {
+		all = append(all, code.Consents(major)...)
+	}
+	return all
 }
 
 // note adds a message to a list if a query returns any names.
@@ -147,7 +156,13 @@ func (s *Inspection) addDatabase(ctx context.Context, c *client, optional bool) 
 		return err
 	}
 
+	code, err := ReadOwnersCode(ctx, c.privileged())
+	if err != nil {
+		return err
+	}
+
 	s.Databases = append(s.Databases, c.database)
+	s.Code = append(s.Code, code)
 	s.Bytes += size
 	s.Extensions = append(s.Extensions, extensions...)
 	s.Warnings = append(s.Warnings, xidNotes...)

@@ -39,6 +39,8 @@ type Link struct {
 
 	SkipExtensions []string // are left out, with their objects
 	DeclaredRoles  []string // those that pgctl manages on its side of an import, and that may therefore differ
+	// Accepted has the names of the objects whose owners' code may run with the rights of To's role; see [OwnersCode].
+	Accepted []string
 }
 
 // Baseline is the state of both servers when a link began.
@@ -160,7 +162,8 @@ func (s Server) conninfo(database, caFile string, more map[string]string) string
 }
 
 // Subscribe creates and enables the subscriptions, and points them at Feed. It never creates a slot. It attempts every
-// database, returns the first error, and can be repeated.
+// database, returns the first error, and can be repeated. It returns model.CodeRefused, and leaves a subscription
+// disabled, if that would run code without consent.
 func (l Link) Subscribe(ctx context.Context) error {
 	c, err := l.To.primary(ctx)
 	if err != nil {
@@ -173,19 +176,6 @@ func (l Link) Subscribe(ctx context.Context) error {
 		err = cmp.Or(err, failure)
 	}
 	return err
-}
-
-// restrictedSQL is true if the owner of some table cannot apply changes to it, which it does from PostgreSQL 16 on.
-const restrictedSQL = `exists (select from pg_class, unnest('{select,insert,update,delete,truncate}'::text[]) privilege
-	where relkind = 'r' and (relforcerowsecurity or not has_table_privilege(relowner, oid, privilege)))`
-
-// allowForRestrictions adapts a subscription to a table that has become restricted.
-func (l Link) allowForRestrictions(ctx context.Context, c *client) error {
-	if c.major() < 16 {
-		return nil
-	}
-	return c.execAll(ctx, `select format('alter subscription %I set (run_as_owner = true)', subname) from pg_subscription
-		where subname = $1 and not subrunasowner and `+restrictedSQL, l.slot(c.database))
 }
 
 func (l Link) subscribe(ctx context.Context, c *client, enable bool) error {
@@ -208,12 +198,11 @@ func (l Link) subscribe(ctx context.Context, c *client, enable bool) error {
 	mac.Write([]byte(name + conninfo)) // the comment of a dropped subscription remains
 	digest := hex.EncodeToString(mac.Sum(nil)[:8])
 
-	var exists, current, enabled, restricted bool
+	var exists, current, enabled bool
 	err := c.QueryRow(ctx, `select count(*) > 0, exists (select from pg_description where description = $2
-			and classoid = 'pg_subscription'::regclass), coalesce(bool_or(subenabled), false),
-		count(*) = 0 and `+restrictedSQL+`
+			and classoid = 'pg_subscription'::regclass), coalesce(bool_or(subenabled), false)
 		from pg_subscription where subname = $1`,
-		name, digest).Scan(&exists, &current, &enabled, &restricted)
+		name, digest).Scan(&exists, &current, &enabled)
 	if err != nil {
 		return c.wrap(err)
 	}
@@ -223,9 +212,6 @@ func (l Link) subscribe(ctx context.Context, c *client, enable bool) error {
 		options := "create_slot = false, copy_data = false, enabled = false, synchronous_commit = off"
 		if c.major() >= 14 { // a cutover relies on transactions being applied in order
 			options += ", streaming = off"
-		}
-		if c.major() >= 16 && restricted {
-			options += ", run_as_owner = true"
 		}
 		sql = fmt.Sprintf("create subscription %s connection %s publication %s with (%s)",
 			name, conninfo, l.publications(), options)
@@ -247,10 +233,23 @@ func (l Link) subscribe(ctx context.Context, c *client, enable bool) error {
 			return c.wrap(err)
 		}
 	}
-	if enable && !enabled {
-		return c.wrap(c.exec(ctx, "alter subscription "+name+" enable"))
+	if !enable {
+		return nil
 	}
-	return nil
+	return l.enable(ctx, c, enabled)
+}
+
+// enable starts the subscription of a database, or stops it if it lacks consent.
+func (l Link) enable(ctx context.Context, c *client, enabled bool) error {
+	alter := "alter subscription " + l.slot(c.database)
+	err := l.admit(ctx, c)
+	switch _, held := errors.AsType[*consentError](err); {
+	case held && enabled:
+		return errors.Join(err, c.wrap(c.exec(ctx, alter+" disable")))
+	case err != nil || enabled:
+		return err
+	}
+	return c.wrap(c.exec(ctx, alter+" enable"))
 }
 
 // Check returns the state of the link. If To is unreachable, that is stalled, and From is checked nonetheless. An error

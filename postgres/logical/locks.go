@@ -38,7 +38,7 @@ func whileBusy(ctx context.Context, attempt func(patience string) error) (err er
 
 // beginReadSQL begins a transaction in which a table cannot be altered. Its first query takes the snapshot.
 func beginReadSQL(name string) string {
-	return "begin isolation level repeatable read read only; lock table only " + name + " in access share mode;"
+	return beginSnapshotSQL + "lock table only " + name + " in access share mode;"
 }
 
 // snapshotBetweenWrites leaves c in a transaction whose snapshot was taken while nobody wrote to a table. That is the

@@ -61,8 +61,12 @@ type testLink struct {
 }
 
 func newLink(t *testing.T, version model.PostgresVersion, role, schema string) *testLink {
+	return newLinkTo(t, version, pgtest.Newest(t), role, schema)
+}
+
+func newLinkTo(t *testing.T, from, to model.PostgresVersion, role, schema string) *testLink {
 	t.Parallel()
-	l := &testLink{t: t, from: startServer(t, "from", version), to: startServer(t, "to", pgtest.Newest(t))}
+	l := &testLink{t: t, from: startServer(t, "from", from), to: startServer(t, "to", to)}
 	l.from.as("postgres", "set log_statement = none; create role app login replication password "+
 		session.Literal(password)+
 		"; create database app owner app;")
@@ -71,7 +75,7 @@ func newLink(t *testing.T, version model.PostgresVersion, role, schema string) *
 		Name: model.LinkPrefix + "1", From: l.from.server(role), Feed: l.from.server(role), To: l.to.server("postgres"),
 		Databases: []string{"app"}, AllDatabases: true,
 	}
-	l.tools = Tools{Jobs: 2, Dir: t.TempDir(), Installed: []model.PostgresVersion{pgtest.Newest(t)}}
+	l.tools = Tools{Jobs: 2, Dir: t.TempDir(), Installed: []model.PostgresVersion{pgtest.Newest(t), to}}
 	return l
 }
 

@@ -150,7 +150,7 @@ func (r *replica) settle(ctx context.Context, pass Pass) (report Report, err err
 		if round > 0 {
 			report.Differences = lasting(earlier, report.Differences)
 		}
-		if err != nil || len(report.Differences) == 0 || pass.Purpose == finishCutover {
+		if err != nil || len(report.Differences) == 0 || pass.Purpose == finishCutover || pass.Purpose == FollowDDL {
 			break
 		}
 
@@ -173,11 +173,24 @@ func lasting(earlier, later []model.Difference) []model.Difference {
 
 func (r *replica) round(ctx context.Context, pass Pass) (report Report, err error) {
 	began := clock.SinceBoot()
-	if err := r.followDDL(ctx, pass.Purpose == finishCutover); err != nil || pass.Purpose == FollowDDL {
+	if err := r.followDDL(ctx, pass.Purpose == finishCutover); err != nil {
 		return report, err
 	}
+	report.Differences = r.awaitedConsents()
+	if pass.Purpose == FollowDDL {
+		return report, nil
+	}
 
-	report, err = r.compareCatalogs(ctx)
+	if r.Mirror || pass.Cutover.Reverse != nil {
+		back, err := r.consentsOfWayBack(ctx)
+		if err != nil {
+			return report, err
+		}
+		report.Differences = distinct(append(report.Differences, back...))
+	}
+
+	found, err := r.compareCatalogs(ctx)
+	report.add(found)
 	for _, f := range r.failures {
 		report.Notes = append(report.Notes, f.String())
 	}

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"github.com/jackc/pgx/v5"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/pgctl/pgctl/internal/panics"
@@ -23,6 +24,8 @@ const (
 	maxRow = 1 << 30
 	// beginLoadSQL begins a transaction on To. A later mark makes it durable.
 	beginLoadSQL = "begin; set local synchronous_commit = off;"
+	// beginSnapshotSQL begins a transaction for reading. It is not read-only, since confinement takes temporary tables.
+	beginSnapshotSQL = "begin isolation level repeatable read;"
 )
 
 // copyTable replaces the rows of a table on To, and adds their bytes to done.
@@ -63,8 +66,8 @@ func (p pair) loadRows(ctx context.Context, t table, done *atomic.Int64) error {
 	}
 
 	declare := func(kind string) string {
-		return "update pg_class set relkind = '" + kind + "', relispopulated = true where oid = " +
-			session.Literal(t.Name) + "::regclass"
+		return fmt.Sprintf("update pg_class set relkind = '%s', relhasrules = %t, relispopulated = true "+
+			"where oid = %s::regclass", kind, kind == "m", session.Literal(t.Name))
 	}
 	if err := p.to.exec(ctx, "refresh materialized view "+t.Name+" with no data;"+declare("r")); err != nil {
 		return p.to.wrap(err)
@@ -76,49 +79,71 @@ func (p pair) loadRows(ctx context.Context, t table, done *atomic.Int64) error {
 }
 
 // clear empties a table, and reports whether it has a new file, into which rows can be copied frozen.
-func (c *client) clear(ctx context.Context, t table) (truncated bool, err error) {
-	var triggers, referenced bool
+func (c *client) clear(ctx context.Context, t table, author session.Role) (truncated bool, err error) {
+	var triggers, needsDelete bool
 	err = c.QueryRow(ctx, `select relhastriggers, exists (select from pg_trigger t
-		join pg_constraint k on k.oid = tgconstraint where tgrelid = c.oid and confrelid = c.oid)
-		from pg_class c where oid = $1::regclass`, t.Name).Scan(&triggers, &referenced)
+			left join pg_constraint k on k.oid = tgconstraint
+			where tgrelid = c.oid and (confrelid = c.oid or tgenabled in ('A', 'R')))
+		from pg_class c where oid = $1::regclass`, t.Name).Scan(&triggers, &needsDelete)
 	if err != nil {
-		return false, c.wrap(err)
+		return false, err
 	}
 
-	truncated = !referenced && t.Extension == ""
-	sql := "delete from only " + t.Name
-	if truncated {
-		sql = "truncate only " + t.Name
+	if triggers { // a deferred trigger would fire at the commit, which is not confined
+		if err := c.exec(ctx, "set local session_replication_role = replica; set constraints all immediate"); err != nil {
+			return false, err
+		}
 	}
-	if triggers {
-		sql = "set local session_replication_role = replica; " + sql
+	if needsDelete || t.Extension != "" {
+		return false, c.privileged().DeleteRows(ctx, author, t.Name)
 	}
-	return truncated, c.wrap(c.exec(ctx, sql))
+	return true, c.exec(ctx, "truncate only "+t.Name)
+}
+
+// beginLoad empties a table, and says how it gets its rows. Its lock keeps the owner from adding code meanwhile.
+func (c *client) beginLoad(ctx context.Context, t table, options string) (session.Load, error) {
+	load := session.Load{Table: t.Name, Columns: t.Columns, Options: options}
+	if err := c.exec(ctx, "lock table only "+t.Name+" in row exclusive mode"); err != nil {
+		return load, err
+	}
+	author, err := c.privileged().AuthorOf(ctx, t.Name)
+	if err != nil {
+		return load, err
+	}
+
+	if author.Lesser {
+		load.AsOwner = func(sql string) error { return c.privileged().RunAs(ctx, author, sql) }
+	}
+	load.Freeze, err = c.clear(ctx, t, author)
+	return load, err
+}
+
+// readRows names a table in COPY, because planning a query would run the code in its indexes.
+func (c *client) readRows(ctx context.Context, t table, load session.Load, w io.Writer) error {
+	const copiesViewsMajor = 18
+	if t.View && c.major() < copiesViewsMajor {
+		return c.privileged().CopyView(ctx, load, w)
+	}
+	_, err := c.PgConn().CopyTo(ctx, w, "copy "+load.Target()+" to stdout ("+load.Options+")")
+	return err
 }
 
 func (p pair) streamRows(ctx context.Context, t table, done *atomic.Int64) error {
-	truncated, err := p.to.clear(ctx, t)
-	if err != nil {
-		return err
-	}
-
 	options := "encoding 'UTF8'"
 	if p.from.encoding() == p.to.encoding() {
 		options = "encoding 'SQL_ASCII'" // no conversion
 	}
-	columns := strings.Join(t.Columns, ", ")
-	read := fmt.Sprintf("copy (select %s from only %s) to stdout (%s)", columns, t.Name, options)
-	if columns != "" {
-		columns = "(" + columns + ")"
+	load, err := p.to.beginLoad(ctx, t, options)
+	if err != nil {
+		return p.to.wrap(err)
 	}
-	write := fmt.Sprintf("copy %s %s from stdin (%s, freeze %t)", t.Name, columns, options, truncated)
 
 	r, w := io.Pipe()
 	var reader errgroup.Group
 	reader.Go(func() error {
 		err := panics.Catch(func() error {
 			buffered := bufio.NewWriterSize(countingWriter{w, done}, 64<<10-5) // as much as pgconn sends in one message
-			if _, err := p.from.PgConn().CopyTo(ctx, buffered, read); err != nil {
+			if err := p.from.readRows(ctx, t, load, buffered); err != nil {
 				return err
 			}
 			return buffered.Flush()
@@ -127,7 +152,7 @@ func (p pair) streamRows(ctx context.Context, t table, done *atomic.Int64) error
 		return p.from.wrap(err)
 	})
 
-	_, err = p.to.PgConn().CopyFrom(ctx, r, write)
+	err = p.to.privileged().LoadRows(ctx, load, r)
 	_ = r.Close() // it never fails
 	readErr := reader.Wait()
 	const queryCanceled = "57014"
@@ -158,6 +183,18 @@ func (t sharedTable) isCarried() bool {
 	return t.source.Name != "" && t.source.Replication != allChanges
 }
 
+// Digest is [compare.Table.Digest] with the rights of the table's owner.
+func (t sharedTable) Digest(ctx context.Context, conn *pgx.Conn) (d compare.Digest, err error) {
+	d.Rows, d.Checksum, err = session.Privileged{Conn: conn}.Summarize(ctx, t.Name, t.DigestSQL())
+	return d, err
+}
+
+// Count is [compare.Table.Count] with the rights of the table's owner.
+func (t sharedTable) Count(ctx context.Context, conn *pgx.Conn) (d compare.Digest, err error) {
+	d.Rows, _, err = session.Privileged{Conn: conn}.Summarize(ctx, t.Name, "select count(*), 0 from only "+t.Name)
+	return d, err
+}
+
 // sharedTables returns them smallest first. tables are those of From.
 func (p pair) sharedTables(ctx context.Context, tables []table) (all []sharedTable, err error) {
 	from, to, err := both(ctx, p, compare.ReadTables)
@@ -185,7 +222,7 @@ func (p pair) replace(ctx context.Context, t sharedTable, o replacement) error {
 	}
 	defer own.close()
 
-	if err := own.from.exec(ctx, "begin isolation level repeatable read read only"); err != nil {
+	if err := own.from.exec(ctx, beginSnapshotSQL); err != nil {
 		return err
 	}
 	if err := own.to.exec(ctx, beginLoadSQL); err != nil {

@@ -17,7 +17,6 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/dump"
-	"github.com/pgctl/pgctl/postgres/session"
 )
 
 // Tools is what a child job needs to copy a schema.
@@ -38,6 +37,7 @@ type replica struct {
 	tables          []table      // of From
 	wanted, present dump.Entries // the schemas of From and To
 	failures        []failure
+	subscribed      bool // To applies changes while its schema is changed
 }
 
 // failure is a statement about an entry that To has rejected.
@@ -268,77 +268,6 @@ func (r *replica) apply(
 		}
 		entries = entriesOf(failures)
 	}
-}
-
-// loader is a session on To for the statements of a dump.
-type loader struct{ *client }
-
-func (r *replica) newLoader(ctx context.Context) (loader, error) {
-	return r.to.openLoader(ctx, migration(), r.scriptEncoding())
-}
-
-// openLoader also tells the extensions that have such a setting that their objects are being restored.
-func (c *client) openLoader(ctx context.Context, profile session.Profile, encoding string) (loader, error) {
-	own, err := c.server.dial(ctx, c.database, profile)
-	if err != nil {
-		return loader{}, err
-	}
-
-	l := loader{own}
-	err = l.run(ctx, `select set_config(name, 'on', false) from pg_settings where name like '%.restoring'
-			and vartype = 'bool' and (context = 'user' or current_setting('is_superuser')::bool);
-		set check_function_bodies = off; set synchronous_commit = off; set default_tablespace = '';
-		set quote_all_identifiers = off; -- or it would end up in the search path of functions
-		set client_min_messages = error; set client_encoding = `+session.Literal(encoding))
-	if err != nil {
-		l.close()
-	}
-	return l, err
-}
-
-// run runs statements in one transaction.
-func (l loader) run(ctx context.Context, sql string) error {
-	return l.PgConn().Exec(ctx, l.asLastingRole()+sql).Close()
-}
-
-func (l loader) create(ctx context.Context, e dump.Entry) error {
-	if e.Is("TRIGGER") && replicaTrigger.MatchString(e.Create) {
-		return refused("it would fire again for replicated rows; use plain ENABLE TRIGGER")
-	}
-	if e.Is("EXTENSION") {
-		return l.createExtension(ctx, e)
-	}
-
-	sql := portable(e, l.major())
-	if e.AccessMethod != "" {
-		sql = "set local default_table_access_method = " + session.Literal(e.AccessMethod) + ";" + sql
-	}
-
-	err := l.run(ctx, sql+"\n"+e.SetOwner())
-	if isRejection(err) && e.Is("EVENT TRIGGER") { // a managed service lets ordinary roles own them
-		return l.run(ctx, sql)
-	}
-	return err
-}
-
-// createExtension uses a session of its own, whose settings the script may change.
-func (l loader) createExtension(ctx context.Context, e dump.Entry) error {
-	profile, err := migration().ForExtension(ctx, l.Conn, e.Name)
-	if err != nil {
-		return err
-	}
-	own, err := l.openLoader(ctx, profile, l.PgConn().ParameterStatus("client_encoding"))
-	if err != nil {
-		return err
-	}
-	defer own.close()
-
-	// Its owner cannot be changed later. On a managed service, that may be a role that cannot create it here.
-	err = own.run(ctx, "set local role "+session.Quote(e.Owner)+";"+e.Create)
-	if isRejection(err) {
-		return own.run(ctx, e.Create)
-	}
-	return err
 }
 
 var (

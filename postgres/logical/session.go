@@ -128,6 +128,8 @@ func (c *client) close() {
 	_ = c.Close(ctx) // everything that matters has been committed
 }
 
+func (c *client) privileged() session.Privileged { return session.Privileged{Conn: c.Conn} }
+
 func (c *client) major() int { return c.version / 10000 }
 
 func (c *client) encoding() string { return c.PgConn().ParameterStatus("server_encoding") }

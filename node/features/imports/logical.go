@@ -40,6 +40,12 @@ func (h handlers) planLogical(
 		f.refuse("it runs PostgreSQL %d, which is newer than the cluster's %d", major, c.Spec.Version)
 	}
 
+	if needed := inspection.Consents(c.Spec.Version); len(needed) > 0 {
+		f.warn("the copy will wait for pgctl migration retry: %s", model.DescribeConsents(needed))
+	} else if needed := inspection.Consents(inspection.Version / 10000); len(needed) > 0 {
+		f.warn("a cutover with --reverse may wait: %s", model.DescribeConsents(needed))
+	}
+
 	to, err := h.findDestination(ctx, state, c)
 	if err != nil {
 		return api.ImportPlan{}, err

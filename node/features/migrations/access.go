@@ -94,6 +94,7 @@ func (t *task) newLink(ctx context.Context, number uint64, from, to side) (logic
 		AllDatabases: t.migration.Kind == model.MigrationUpgrade || (from.cluster == nil && t.selected() == nil),
 		ToOutside:    to.cluster == nil,
 
+		Accepted:       t.migration.Consents,
 		SkipExtensions: t.skippedExtensions(),
 		DeclaredRoles:  append(slices.Collect(maps.Keys(t.cluster.Spec.Roles())), t.cluster.Spec.Pooler.User),
 	}

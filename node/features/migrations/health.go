@@ -86,11 +86,17 @@ func checkMigration(h *health.Check) {
 		p.Code = codeMigrationUnconfirmed
 		p.Message = to + " has not been seen to apply the changes of " + from + " yet"
 		p.Hint = "wait a few seconds"
-	case m.Rehearsal != nil && len(model.Unaccepted(m.Rehearsal.Differences, m.Cutover.Accept)) > 0:
+	case m.Rehearsal != nil && len(model.Unaccepted(m.Rehearsal.Differences, m.Accepted())) > 0:
 		p.Code = codeMigrationDiffers
 		p.Message = to + " differs from " + from
-		p.Reason = model.Unaccepted(m.Rehearsal.Differences, m.Cutover.Accept)[0].Describe(from, to)
+		first := model.Unaccepted(m.Rehearsal.Differences, m.Accepted())[0]
+		p.Reason = first.Describe(from, to)
 		p.Hint = cutoverCommand(c) + " --dry-run lists all differences; remove them, or accept them by name"
+		if first.Property == model.OwnersCode {
+			p.Message = "the " + string(m.Kind) + " waits for consent"
+			p.Reason = model.DescribeConsents([]model.Difference{first})
+			p.Hint = "remove the cause, or pass that to " + commandLines[m.Kind][api.MigrationRetry] + " " + c.Name
+		}
 		p.NeedsOperator = true
 	default:
 		return

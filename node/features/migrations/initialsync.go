@@ -143,8 +143,11 @@ func (t *task) obstacles(s *logical.Inspection) []string {
 			all = append(all, loss+", so use the method pg_upgrade")
 		}
 	}
-	if to.cluster == nil {
+	if to.cluster == nil { // its subscriptions wait for consent
 		return all
+	}
+	if needed := model.Unaccepted(s.Consents(to.cluster.Spec.Version), t.migration.Consents); len(needed) > 0 {
+		all = append(all, model.DescribeConsents(needed))
 	}
 
 	const setting = "max_logical_replication_workers"

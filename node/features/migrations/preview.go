@@ -3,6 +3,7 @@ package migrations
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/postgres/logical"
+	"github.com/pgctl/pgctl/postgres/session"
 )
 
 const (
@@ -31,6 +33,8 @@ type preview struct {
 	Changes     []string `json:"changes"`     // of the versions of extensions
 	Obstacles   []string `json:"obstacles"`   // extensions that cannot be created
 	AlterSystem []string `json:"alterSystem"` // names of parameters, in lower case
+
+	Consents []string `json:"consents"` // warnings about those that the copy or the cutover will wait for
 }
 
 // previewUpgrade returns the step that checks the beginning of an online upgrade on the primary. If that does not
@@ -63,7 +67,7 @@ func (p preview) judge(wanted *model.ClusterSpec) (warnings []string, err error)
 			At("spec.postgresql.version").WithHint("nothing was changed")
 	}
 
-	warnings = p.Changes
+	warnings = slices.Concat(p.Changes, p.Consents)
 	for _, name := range p.AlterSystem {
 		if config.Value(wanted.Parameters, name) == config.Value(nil, name) {
 			warnings = append(warnings, fmt.Sprintf("parameter %s is set by ALTER SYSTEM, which is not copied; add it to "+
@@ -102,24 +106,38 @@ func (w *Worker) servePreview(ctx context.Context, _ string, r previewRequest) (
 
 	available := w.availableExtensions(r.Major)
 	for _, database := range databases {
-		extensions, err := readExtensions(ctx, pg, database)
+		extensions, code, err := readDatabase(ctx, pg, database)
 		if err != nil {
 			return p, err
 		}
 		changes, obstacles := extensions.Review(available, nil)
 		p.Changes = append(p.Changes, changes...)
 		p.Obstacles = append(p.Obstacles, obstacles...)
+
+		if needed := code.Consents(r.Major); len(needed) > 0 {
+			p.Consents = append(p.Consents, "the copy will wait for pgctl upgrade retry: "+model.DescribeConsents(needed))
+		} else if needed := code.Consents(c.Spec.Version); len(needed) > 0 {
+			p.Consents = append(p.Consents, "the cutover will wait, for the way back: "+model.DescribeConsents(needed))
+		}
 	}
 	return p, nil
 }
 
-func readExtensions(ctx context.Context, pg *control.Handle, database string) (logical.Extensions, error) {
+func readDatabase(
+	ctx context.Context, pg *control.Handle, database string,
+) (extensions logical.Extensions, code logical.OwnersCode, err error) {
 	conn, err := pg.Connect(ctx, database)
 	if err != nil {
-		return nil, err
+		return nil, code, err
 	}
 	defer conn.Close(ctx)
-	return logical.ReadExtensions(ctx, conn)
+
+	extensions, err = logical.ReadExtensions(ctx, conn)
+	if err != nil {
+		return nil, code, err
+	}
+	code, err = logical.ReadOwnersCode(ctx, session.Privileged{Conn: conn})
+	return extensions, code, err
 }
 
 func (w *Worker) availableExtensions(major int) map[string]model.AvailableExtension {

@@ -96,7 +96,7 @@ func (h Handlers) Control(w http.ResponseWriter, r *http.Request, request api.Mi
 	if err != nil {
 		return err
 	}
-	if request.Action == api.MigrationRetry {
+	if v.migration.In(model.MigrationCopying) {
 		plan.Operation = h.Store.State().LastOperation(name, model.OpCopy).ID
 	}
 	return server.WriteJSON(w, plan.Meta, plan)
@@ -106,6 +106,9 @@ func (h Handlers) Control(w http.ResponseWriter, r *http.Request, request api.Mi
 func (v *view) plan(r api.MigrationRequest) (plan api.UpgradePlan, err error) {
 	m := &v.migration
 	name := v.cluster.Name
+	consents := slices.DeleteFunc(slices.Clone(r.Accept), func(name string) bool { return !model.IsConsent(name) })
+	m.Consents = slices.Compact(slices.Sorted(slices.Values(slices.Concat(m.Consents, consents))))
+
 	switch {
 	case r.Revision != 0 && r.Revision != v.cluster.Revision:
 		err = model.Errorf(model.CodeConflict, "cluster %s has changed since the plan was made", name).
@@ -120,6 +123,8 @@ func (v *view) plan(r api.MigrationRequest) (plan api.UpgradePlan, err error) {
 	case r.Action == api.MigrationRetry && m.In(model.MigrationCopying):
 		err = model.Errorf(model.CodeConflict, "the data is being copied already").
 			WithHint("see pgctl operation list %s", name)
+	case r.Action == api.MigrationRetry && m.In(model.MigrationFollowing) && len(consents) > 0:
+		plan.Summary = fmt.Sprintf("let %s go on following %s", v.subscriber.name, v.publisher.name)
 	case r.Action == api.MigrationRetry:
 		m.Phase = model.MigrationCopying
 		m.Copies = 0
@@ -129,6 +134,11 @@ func (v *view) plan(r api.MigrationRequest) (plan api.UpgradePlan, err error) {
 		return v.planEnd()
 	default:
 		err = model.Invalid("action", "must be cutover, rollback, retry or end")
+	}
+
+	for _, name := range consents {
+		plan.Notes = append(plan.Notes, "consent to "+name+": from now on, its owner can act with the rights of the "+
+			string(m.Kind)+", which are usually a superuser's")
 	}
 	return plan, err
 }
@@ -215,7 +225,7 @@ func (v *view) rehearsalNotes() []string {
 	for n, text := range r.DescribeDifferences(v.describe(v.publisher), v.describe(v.subscriber)) {
 		switch {
 		case n == len(r.Differences):
-		case slices.Contains(m.Cutover.Accept, r.Differences[n].Name()):
+		case slices.Contains(m.Accepted(), r.Differences[n].Name()):
 			text = "accepted: " + text
 		default:
 			text += "; remove that, or pass --accept '" + strings.ReplaceAll(r.Differences[n].Name(), "'", `'\''`) + "'"
