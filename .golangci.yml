@@ -141,7 +141,7 @@ linters:
           files: ["${base-path}/internal/**", "!$test"]
           deny: [{pkg: github.com/pgctl/pgctl/model}]
         pure:
-          files: ["${base-path}/{api,model,model/disk,model/placement,model/voters,node/ha,node/rollout}/*.go", "!$test"]
+          files: ["${base-path}/{api,model,model/approval,model/disk,model/placement,model/voters,node/ha,node/rollout}/*.go", "!$test"]
           allow: [$gostd, github.com/pgctl/pgctl/model, github.com/pgctl/pgctl/postgres/hba$]
         pure-health:
           files: ["${base-path}/node/health/*.go", "!$test"]

@@ -1,10 +1,15 @@
 package api
 
+import "github.com/pgctl/pgctl/model"
+
 // JoinRequest is the body of POST /v1/hosts. It describes a new host.
 type JoinRequest struct {
 	Name    string `json:"name"`
 	Address string `json:"address"` // IP address for applications and other hosts
 	Key     string `json:"key"`     // public key, PEM
+
+	// Traits are approved for the host. Without them it gets no instances and no vote until it is approved.
+	Traits *model.HostTraits `json:"traits,omitempty"`
 }
 
 // JoinResponse has the credentials and addresses that a new host needs to join the installation.

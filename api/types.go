@@ -219,6 +219,8 @@ type HostDetail struct {
 	DiskFaults model.DiskFaults `json:"diskFaults,omitempty"`
 	// VirtualIPs is true if a pool of virtual IPs is in one of its subnets.
 	VirtualIPs bool `json:"virtualIPs,omitempty"`
+	// Approved is what an admin has approved. The host may have chosen less.
+	Approved *model.HostTraits `json:"approved,omitempty"`
 }
 
 // Servers is the response to GET /v1/servers.

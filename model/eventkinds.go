@@ -476,6 +476,8 @@ var (
 		"A controller works again.")
 	EventGossipRefused = declareEvent("gossip.refused",
 		"A gossip message was refused.")
+	EventHostClaimIgnored = declareEvent("host.claim-ignored",
+		"A host declares a server policy, data center or label that no admin has approved.")
 	EventHostDrained = declareEvent("host.drained",
 		"A host is being drained of its instances.")
 	EventHostDuplicated = declareEvent("host.duplicated",

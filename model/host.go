@@ -53,6 +53,32 @@ type Host struct {
 
 	// Unguarded is set while the host's configuration wants a guard, but none is running.
 	Unguarded bool `json:"unguarded,omitempty"`
+
+	// Declared is what the host's configuration says, if that differs from the traits above, which are in effect.
+	Declared *HostTraits `json:"declared,omitempty"`
+	// Unapproved is set until an admin approves the host. Meanwhile it counts as a witness that may not be a server.
+	Unapproved bool `json:"unapproved,omitempty"`
+}
+
+// HostTraits are the fields of a Host that decide which instances and keys it may get. An admin approves them.
+type HostTraits struct {
+	DataCenter string            `json:"dataCenter"`
+	Labels     map[string]string `json:"labels,omitempty"`
+	MayServe   string            `json:"mayServe,omitempty"` // may become a server: auto (""), always, never
+	Witness    bool              `json:"witness,omitempty"`  // gets no instances
+}
+
+// Traits returns the traits that are in effect.
+func (h *Host) Traits() HostTraits {
+	return HostTraits{DataCenter: h.DataCenter, Labels: h.Labels, MayServe: h.MayServe, Witness: h.Witness}
+}
+
+// DeclaredTraits returns the traits in the host's configuration.
+func (h *Host) DeclaredTraits() HostTraits {
+	if h.Declared != nil {
+		return *h.Declared
+	}
+	return h.Traits()
 }
 
 // DescribeDuplicate says which machines report as h. Duplicate must be set.

@@ -91,6 +91,12 @@ type HostEntry struct {
 	ExtensionPackages []string `json:"extensionPackages,omitempty"` // in addition to those of the list
 }
 
+// Traits returns what the entry approves for its host.
+func (h *HostEntry) Traits() model.HostTraits {
+	policy := voters.PolicyOf(h.Server, h.Witness)
+	return model.HostTraits{DataCenter: h.DataCenter, Labels: h.Labels, MayServe: string(policy), Witness: h.Witness}
+}
+
 // namePattern matches names that are valid as DNS labels and in file names.
 var namePattern = lazyregexp.New(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)
 

@@ -26,8 +26,9 @@ func (s *State) isAssigned(cluster, instance, host string) bool {
 	return ok && i.Host == host && i.Cluster == cluster
 }
 
-// authorize returns an error unless an agent named host may propose every command of unit.
-func (s *Store) authorize(host string, unit []byte) error {
+// authorize returns an error unless an agent named host, which has presented certificate, may propose every command of
+// unit.
+func (s *Store) authorize(host string, certificate *x509.Certificate, unit []byte) error {
 	if err := checkSupported(unit); err != nil {
 		return err
 	}
@@ -42,10 +43,15 @@ func (s *Store) authorize(host string, unit []byte) error {
 				"command %s was refused: %s is not a Raft server and may act only on itself and its instances",
 				kindOf(c), host).WithHint("send the request to one of the hosts listed by pgctl system raft list")
 		}
-		if report, ok := c.(*recordRevert); ok {
-			if err := s.checkProvesRevert(report.Receipt); err != nil {
-				return err
-			}
+
+		switch c := c.(type) {
+		case *recordRevert:
+			err = s.checkProvesRevert(c.Receipt)
+		case *RegisterHost:
+			err = c.checkAddresses(certificate)
+		}
+		if err != nil {
+			return err
 		}
 	}
 	return s.checkSpecs(commands)

@@ -25,7 +25,7 @@ func TestAgentActsOnlyOnItself(t *testing.T) {
 	event := func(host, cluster string, kind model.EventKind) Command {
 		return RecordEvents{[]model.Event{{Host: host, Cluster: cluster, Kind: kind}}}
 	}
-	self := PutHost{model.Host{Name: "agent", Version: "2"}}
+	self := RegisterHost{model.Host{Name: "agent", Address: "127.0.0.1", API: "127.0.0.1:7432"}}
 	apply(t, agent, self, event("agent", "", model.EventDiskLow), event("agent", "own", model.EventDiskLow),
 		event("agent", "other", model.EventDataRemoved))
 
@@ -38,8 +38,13 @@ func TestAgentActsOnlyOnItself(t *testing.T) {
 		DeleteCluster{Name: "own"},
 		SetUnsafeCommits{Cluster: "other"},
 		SetInstances{Cluster: "own", Remove: []string{"own-0"}},
-		PutHost{model.Host{Name: "s1"}},
-		PutHost{model.Host{Name: "agent", Server: true}},
+		PutHost{model.Host{Name: "agent"}},
+		ApproveHost{Name: "agent", Traits: model.HostTraits{DataCenter: "a"}},
+		RegisterHost{model.Host{Name: "s1"}},
+		RegisterHost{model.Host{Name: "agent", Server: true}},
+		RegisterHost{model.Host{Name: "agent", Address: "192.0.2.1"}},
+		RegisterHost{model.Host{Name: "agent", API: "192.0.2.1:7432"}},
+		RegisterHost{model.Host{Name: "agent", API: "192.0.2.1"}},
 		event("s1", "", model.EventDiskLow),
 		event("", "own", model.EventDiskLow),
 		event("agent", "other", model.EventDiskLow),

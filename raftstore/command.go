@@ -65,6 +65,8 @@ var kinds = map[string]Command{
 	"series.update":        UpdateSeries{},
 	"unarchived.set":       SetUnarchived{},
 	"host.put":             PutHost{},
+	"host.register":        RegisterHost{},
+	"host.approve":         ApproveHost{},
 	"host.drain":           DrainHost{},
 	"host.disks":           ReportDisks{},
 	"host.duplicate":       ReportDuplicate{},

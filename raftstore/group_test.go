@@ -157,7 +157,7 @@ func TestRestartAllServers(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	agent := g.follow()
 	apply(t, g.stores[g.leader()], putCluster("shop"))
-	apply(t, agent, PutHost{model.Host{Name: "agent"}})
+	apply(t, agent, RegisterHost{model.Host{Name: "agent"}})
 	must(t, g.stores[g.leader()].raft.Snapshot().Error())
 	index := apply(t, g.stores[g.leader()], PutSetting{Key: "after", Value: "snapshot"})
 	_, err := agent.Wait(context.Background(), index-1, Everything)

@@ -4,24 +4,27 @@ import (
 	"cmp"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/approval"
 )
 
 const maxHostName = 128
 
 var hostsTable = newTable("hosts", func(h *model.Host) string { return h.Name })
 
-// PutHost registers or updates a host. It preserves the fields set by DrainHost and ReportDuplicate and, until the host
-// has booted again, by PlanReboot.
+// PutHost writes the record of a host. It preserves the fields set by ApproveHost, DrainHost and ReportDuplicate and,
+// until the host has booted again, by PlanReboot. Hosts use RegisterHost for their own.
 type PutHost struct {
 	Host model.Host `json:"host"`
 }
 
 func (c PutHost) check() error { return checkName("name", c.Host.Name, maxHostName) }
 
-func (c PutHost) allowedFor(_ *State, host string) bool { return c.Host.Name == host && !c.Host.Server }
-
 func (c PutHost) apply(t *tx) error {
 	next := c.Host
+	if approved := find[hostApproval](t, approvalsTable, next.Name); approved != nil {
+		next = approval.Limit(next, &approved.Traits)
+	}
+
 	next.Revision = t.index
 	next.Drained = false
 	next.Rebooting = false
@@ -38,7 +41,7 @@ func (c PutHost) apply(t *tx) error {
 	return nil
 }
 
-// RenumberHost precedes a host's own PutHost, and does nothing unless that changes its address. It then revokes the
+// RenumberHost precedes RegisterHost, and does nothing unless that changes the host's address. It then revokes the
 // host's earlier certificates, so that a machine that was left at the old address cannot take the host back.
 type RenumberHost struct {
 	Name        string `json:"name"`
@@ -197,6 +200,9 @@ func (c RemoveHost) apply(t *tx) error {
 	disks := find[ReportDisks](t, disksTable, c.Name)
 	if disks != nil {
 		t.drop(disksTable, disks)
+	}
+	if approved := find[hostApproval](t, approvalsTable, c.Name); approved != nil {
+		t.drop(approvalsTable, approved)
 	}
 	t.drop(hostsTable, old)
 	t.revokeHostCertificates(c.Name, t.index+1)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pgctl/pgctl/model/approval"
 	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 )
@@ -148,6 +149,13 @@ func (v *comparison) compareHosts() {
 			v.add("host %s was drained", h.Name)
 		case !h.Drained && now.Drained:
 			v.add("host %s was undrained", h.Name)
+		}
+	}
+
+	for kept := range rows[hostApproval](v.kept.txn, approvalsTable, "id_prefix", "") {
+		now := get[hostApproval](v.current.txn, approvalsTable, kept.Name)
+		if now != nil && kept.At.After(now.At) {
+			v.add("host %s was approved with %s", kept.Name, approval.Describe(kept.Traits))
 		}
 	}
 }

@@ -40,16 +40,17 @@ var agentTables = slices.DeleteFunc(slices.Clone(tables), func(t *table) bool {
 })
 
 // securityTables are not replaced by a restore, so that it cannot undo a revocation or erase the audit log or the
-// evidence of a revert. Of them, only the certificates are saved: a restore adds their revocations to those that the
-// store has.
+// evidence of a revert. Of them, only the certificates and approvals are saved: a restore adds their revocations to
+// those that the store has, and keeps the later approval of each host.
 var securityTables = []*table{
 	tokensTable, revokedTokensTable, auditEntriesTable, caTable, certificatesTable, keyringTable, sealedKeysTable,
-	secretKeyTable, tenuresTable, revertsTable,
+	secretKeyTable, tenuresTable, revertsTable, approvalsTable,
 }
 
 // savedTables are written by SaveSnapshot.
 var savedTables = slices.DeleteFunc(slices.Clone(tables), func(t *table) bool {
-	return t == restoresTable || t == topicsTable || (slices.Contains(securityTables, t) && t != certificatesTable)
+	merged := t == certificatesTable || t == approvalsTable
+	return t == restoresTable || t == topicsTable || (slices.Contains(securityTables, t) && !merged)
 })
 
 // SaveSnapshot writes this server's state to w. Secrets remain encrypted. Tokens, the CA, gossip keys
@@ -194,6 +195,7 @@ func (t *tx) restore(from io.Reader, e model.Event) error {
 	for _, c := range all {
 		t.restoreRow(c, savedIndex)
 	}
+	t.limitRestoredHosts()
 	for _, op := range operationsOf(t.txn, "") {
 		if op.Queued() { // possibly behind one that has just ended
 			t.queueOperations(op.Cluster)
@@ -219,6 +221,10 @@ func (t *tx) restoreRow(c change, savedIndex uint64) {
 		}
 		row.Since = min(row.Since, t.index) // the index may be that of another Raft group
 		t.touch(CertificatesTopic)
+	case *hostApproval:
+		if known := find[hostApproval](t, approvalsTable, row.Name); known != nil && !known.At.Before(row.At) {
+			return
+		}
 	case *model.Cluster:
 		t.resetRestoredCluster(row)
 	case *model.Leadership:

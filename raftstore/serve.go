@@ -3,6 +3,7 @@ package raftstore
 import (
 	"bufio"
 	"context"
+	"crypto/tls"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
@@ -88,7 +89,8 @@ func (s *Store) authorizePeer(conn net.Conn, unit []byte) error {
 	if !s.IsLeader() {
 		return errNotLeader
 	}
-	return s.authorize(host, unit)
+	certificate := conn.(*tls.Conn).ConnectionState().PeerCertificates[0] // an outsider has one
+	return s.authorize(host, certificate, unit)
 }
 
 func (s *Store) respond(f *framer, id, index uint64, err error) {

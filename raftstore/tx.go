@@ -71,7 +71,7 @@ var tables = []*table{
 	caTable, certificatesTable, keyringTable, sealedKeysTable, virtualIPPoolsTable, reservationsTable, namedSecretsTable,
 	teamsTable, postgresTeamsTable, gitSyncsTable, rolloutsTable, operationsTable, seriesTable,
 	safeguardsTable, revokedTokensTable, secretKeyTable, webhooksTable, disksTable, repositoriesTable,
-	tenuresTable, revertsTable,
+	tenuresTable, revertsTable, approvalsTable,
 }
 
 func newDB() *memdb.MemDB {

@@ -204,6 +204,12 @@ func (c *Client) PlanReboot(ctx context.Context, host string, planned bool) (api
 	return c.change(ctx, request{method: method, path: "/hosts/" + url.PathEscape(host) + "/reboot"})
 }
 
+// ApproveHost stores the traits of a host, which need not have registered yet. Its configuration cannot exceed them.
+func (c *Client) ApproveHost(ctx context.Context, host string, traits model.HostTraits) (api.ChangeResult, error) {
+	path := "/hosts/" + url.PathEscape(host) + "/approval"
+	return c.change(ctx, request{method: http.MethodPut, path: path, value: traits})
+}
+
 // RemoveHost removes a host. The host must have no instances, and its daemon must be stopped.
 // Unless discardWAL is set, it must have no WAL to archive either.
 func (c *Client) RemoveHost(ctx context.Context, host string, discardWAL bool) (api.ChangeResult, error) {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/approval"
 	"github.com/pgctl/pgctl/model/voters"
 	"github.com/pgctl/pgctl/provision/fleet"
 	"github.com/pgctl/pgctl/provision/host"
@@ -21,8 +22,8 @@ import (
 func hostGroup() *command {
 	return group("host", "list, add, replace, drain, reboot or remove hosts, or rebalance their primaries",
 		hostListCommand(), hostShowCommand(), hostAddCommand(), hostInitCommand(), hostJoinCommand(), hostReplaceCommand(),
-		hostDrainCommand(), hostUndrainCommand(), hostRebootCommand(), hostRemoveCommand(), hostUninstallCommand(),
-		rebalanceCommand(), hostServeCommand())
+		hostApproveCommand(), hostDrainCommand(), hostUndrainCommand(), hostRebootCommand(), hostRemoveCommand(),
+		hostUninstallCommand(), rebalanceCommand(), hostServeCommand())
 }
 
 func hostListCommand() *command {
@@ -176,6 +177,9 @@ func showHost(ctx context.Context, s *session, args []string) error {
 				{"last seen", formatLastSeen(h.HeartbeatAgeMs)},
 				{"instances", strings.Join(h.Instances, " ")},
 			}
+			if h.Declared != nil {
+				lines = append(lines, [2]string{"declares", approval.Describe(*h.Declared)})
+			}
 			if h.Duplicate != "" {
 				lines = append(lines, [2]string{"second machine", h.Duplicate})
 			}
@@ -191,6 +195,8 @@ func showHost(ctx context.Context, s *session, args []string) error {
 // serverRole tells whether a host is a Raft server, and whether it is only that.
 func serverRole(h hostWithRoom) string {
 	switch {
+	case h.Unapproved:
+		return "not approved"
 	case h.Witness && h.Server:
 		return "witness"
 	case h.Witness:

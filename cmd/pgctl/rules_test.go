@@ -234,7 +234,7 @@ var immediate = []string{
 	"secret delete", "system dns disable-updates", "system dns enable-updates", "system kit", "system raft recover",
 	"system raft restore", "system rollback", "system setting apply", "system setting set", "system upgrade",
 	"system vip add", "system vip remove", "system webhook delete", "system webhook set", "system webhook test",
-	"access certificate renew", "system raft dismiss", "up", "upgrade minor",
+	"access certificate renew", "host approve", "system raft dismiss", "up", "upgrade minor",
 }
 
 func checkWaiting(t *testing.T, l leaf) {

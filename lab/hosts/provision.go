@@ -154,7 +154,7 @@ func (l *Lab) provisionHost(h Host, ca *pki.CA, gossip, secret string, now time.
 	return err
 }
 
-// config returns the host's pgctl.toml. The role label lets tests place clusters on or off the servers.
+// config returns the host's pgctl.toml.
 func (l *Lab) config(h Host) string {
 	var join, servers []string
 	for _, other := range l.Hosts() {
@@ -163,15 +163,11 @@ func (l *Lab) config(h Host) string {
 			servers = append(servers, other.Name+"="+other.endpoint(raftPort))
 		}
 	}
-	label := "data"
-	if h.Server {
-		label = "server"
-	}
 
 	return fmt.Sprintf("name = %q\ndata_center = %q\naddress = %q\n\n"+
 		"[labels]\nrole = %q\n\n[listen]\ndiscovery = \":%d\"\n\n"+
 		"[cluster]\nserver = %t\nservers = %s\njoin = %s\n",
-		h.Name, h.DataCenter, h.Address, label, discoveryPort, h.Server, tomlArray(servers), tomlArray(join))
+		h.Name, h.DataCenter, h.Address, h.roleLabel(), discoveryPort, h.Server, tomlArray(servers), tomlArray(join))
 }
 
 // tomlArray formats values as a TOML array.

@@ -24,10 +24,10 @@ type Binaries struct {
 	Router []string // command line of a process that calls RunRouter
 }
 
-// Up creates a lab or starts an existing one. It waits for the router and for all hosts to boot, but not for
-// the daemons to elect a Raft leader. It fails if there are MissingPrerequisites, or if the lab exists with other
-// sites. A new lab whose file systems cannot be created is removed; after a later failure it remains, for Down or
-// another Up.
+// Up creates a lab or starts an existing one. It waits for the router and for all hosts to boot, and for a
+// Raft leader only if there are hosts to approve. It fails if there are MissingPrerequisites, or if the lab exists with
+// other sites. A new lab whose file systems cannot be created is removed; after a later failure it remains, for Down
+// or another Up.
 func Up(ctx context.Context, config Config, binaries Binaries, logf func(string, ...any)) (*Lab, error) {
 	if missing := MissingPrerequisites(); len(missing) > 0 {
 		return nil, fmt.Errorf("missing lab prerequisites: %s", strings.Join(missing, "; "))
@@ -69,7 +69,10 @@ func Up(ctx context.Context, config Config, binaries Binaries, logf func(string,
 			return nil, err
 		}
 	}
-	return l, l.startAll(ctx, logf)
+	if err := l.startAll(ctx, logf); err != nil || l.Bare {
+		return l, err
+	}
+	return l, l.approveAgents(ctx)
 }
 
 func (l *Lab) startNetwork(ctx context.Context, router []string) error {

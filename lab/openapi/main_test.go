@@ -21,6 +21,7 @@ import (
 // bodies holds valid requests, by operation. The others are sent without a body, and may fail.
 var bodies = map[string]string{
 	"apply":              apitest.Manifest("blog", 1),
+	"approveHost":        `{"dataCenter":"a"}`,
 	"convert":            apitest.Manifest("blog", 1),
 	"createToken":        `{"name":"ci","role":"viewer"}`,
 	"putSecrets":         `{"secrets":[{"name":"s3","data":{"key":"AAAA"}}]}`,

@@ -17,7 +17,7 @@ var rules = []rule{
 		name: "purity",
 		paths: []string{
 			"model/*.go", "node/ha/*.go", "model/placement/*.go", "node/rollout/*.go", "model/voters/*.go",
-			"model/disk/*.go",
+			"model/disk/*.go", "model/approval/*.go",
 			"api/rebalance/*.go", "node/discovery/vip/plan.go", "node/features/poolers/route.go",
 			"postgres/tuning/*.go", "node/standby/*.go", "system/vipguard/decide.go",
 			// The Raft state machine must give the same result on every server.

@@ -279,6 +279,9 @@ func rejectionReason(spec model.ClusterSpec, h Host, taken string, pooled bool) 
 	if taken != "" {
 		return taken
 	}
+	if h.Unapproved {
+		return "is not approved"
+	}
 	if h.Witness {
 		return "is a witness"
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/approval"
 	"github.com/pgctl/pgctl/node/identity"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/provision/config"
@@ -32,6 +33,7 @@ func (h *handlers) listHosts(w http.ResponseWriter, _ *http.Request, view server
 	out := api.Hosts{Meta: view.Meta, Hosts: []api.HostDetail{}}
 	for host := range view.State.Hosts() {
 		detail := api.HostDetail{Host: host, Instances: instancesByHost[host.Name]}
+		detail.Approved = view.State.ApprovedTraits(host.Name)
 		slices.Sort(detail.Instances)
 		for pool := range view.State.VirtualIPPools() {
 			detail.VirtualIPs = detail.VirtualIPs || slices.Contains(host.Subnets, pool.Subnet)
@@ -68,6 +70,22 @@ func hostNames(state *raftstore.State) (names []string) {
 		names = append(names, host.Name)
 	}
 	return names
+}
+
+// approveHost also accepts a host that has not registered yet, so that it never runs without its traits.
+func (h *handlers) approveHost(w http.ResponseWriter, r *http.Request, traits model.HostTraits) error {
+	view, err := server.CurrentView(r.Context(), true)
+	if err != nil {
+		return err
+	}
+
+	name := r.PathValue("name")
+	server.SetAuditDetail(r.Context(), traits)
+	message := name + " is approved with " + approval.Describe(traits)
+	if old := view.State.ApprovedTraits(name); old != nil && approval.Equal(*old, traits) {
+		return server.WriteUnchanged(w, r, view, message)
+	}
+	return server.CommitChange(w, r, h.Store, message, raftstore.ApproveHost{Name: name, Traits: traits})
 }
 
 func (h *handlers) setDrained(drained bool) server.HandlerFunc {
@@ -225,6 +243,12 @@ func (h *handlers) admit(ctx context.Context, request api.JoinRequest) (response
 		return response, err
 	}
 
+	if request.Traits != nil {
+		if _, err := h.Store.Apply(ctx, raftstore.ApproveHost{Name: request.Name, Traits: *request.Traits}); err != nil {
+			return response, err
+		}
+	}
+
 	ca, err := os.ReadFile(h.Config.TLS.CA)
 	if err != nil {
 		return response, err
@@ -253,6 +277,12 @@ func parseJoinRequest(r api.JoinRequest) (crypto.PublicKey, error) {
 	}
 	if ip := net.ParseIP(r.Address); ip == nil || ip.IsUnspecified() {
 		return nil, model.Invalid("address", "%q is not a valid IP address for a host", r.Address)
+	}
+
+	if r.Traits != nil {
+		if err := approval.Check(*r.Traits); err != nil {
+			return nil, err
+		}
 	}
 
 	block, _ := pem.Decode([]byte(r.Key))

@@ -184,6 +184,13 @@ func (h *handlers) hostRoutes() []server.Route {
 			ID: "admitHost", Summary: "Issue the certificate and gossip configuration for a new host",
 			Request: api.JoinRequest{}, Response: api.JoinResponse{},
 		}},
+		{
+			Method: "PUT", Path: "/hosts/{name}/approval", Role: model.Admin, Handler: server.WithBody(h.approveHost),
+			Doc: server.Doc{
+				ID: "approveHost", Summary: "Set the data center, labels, server policy and witness flag of a host",
+				Params: []string{server.DryRunDoc}, Request: model.HostTraits{}, Response: api.ChangeResult{},
+			},
+		},
 		{Method: "POST", Path: "/hosts/{name}/drain", Role: model.Admin, Handler: h.setDrained(true), Doc: server.Doc{
 			ID: "drainHost", Summary: "Move the instances of a host to other hosts", Response: api.ChangeResult{},
 			Params: []string{server.DryRunDoc},

@@ -70,6 +70,10 @@ var (
 		"A Raft server takes no part in decisions, so fewer hosts may be lost.")
 	codeHostUnreachable = problems.Declare("host-unreachable",
 		"A host that is not a Raft server sends no heartbeats.")
+	codeHostUnapproved = problems.Declare("host-unapproved",
+		"No admin has approved a host, so it gets no instances and no vote.")
+	codeHostClaimIgnored = problems.Declare("host-claim-ignored",
+		"A host declares a server policy, data center or label that no admin has approved.")
 	codeSwitchoverRunning = problems.Declare("switchover-running",
 		"A switchover is in progress.")
 	codePromotionRunning = problems.Declare("promotion-running",

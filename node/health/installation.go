@@ -140,6 +140,7 @@ func serverProblem(host *Host, left, servers int) api.Problem {
 func (v *Installation) checkHosts() (found []api.Problem) {
 	for n := range v.Hosts {
 		host := &v.Hosts[n]
+		found = append(found, checkClaims(&host.Host)...)
 		if host.Duplicate != "" && host.Idle {
 			found = append(found, DuplicateProblem(&host.Host))
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/pgctl/pgctl/internal/backoff"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/approval"
 	"github.com/pgctl/pgctl/model/voters"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/provision/config"
@@ -71,7 +72,8 @@ func (r *Registrar) register(ctx context.Context, _ service.Key) (time.Duration,
 		again = time.Second
 	}
 
-	stored, _ := r.Store.State().Host(host.Name)
+	state := r.Store.State()
+	stored, _ := state.Host(host.Name)
 	// While new servers await a restore, an agent keeps the state of the previous ones and does not see its own
 	// writes. Compare with what it last submitted instead.
 	awaitingRestore := r.Store.AwaitingRestore()
@@ -100,7 +102,8 @@ func (r *Registrar) register(ctx context.Context, _ service.Key) (time.Duration,
 	host.Drained = stored.Drained
 	host.Rebooting = stored.Rebooting
 	host.Duplicate = stored.Duplicate
-	if equalJSON(stored, host) {
+	expected := approval.Limit(host, state.ApprovedTraits(host.Name))
+	if equalJSON(stored, expected) {
 		r.writes = 0
 		return again, nil
 	}
@@ -108,7 +111,7 @@ func (r *Registrar) register(ctx context.Context, _ service.Key) (time.Duration,
 	if err := r.put(ctx, host); err != nil {
 		r.Log.Info("host registration failed; will retry", "error", err)
 	} else if awaitingRestore {
-		r.submitted = host
+		r.submitted = expected
 	}
 
 	// Back off after a success too, and despite the change that it causes: the local state may not show it yet.
@@ -146,7 +149,7 @@ func (r *Registrar) put(ctx context.Context, host model.Host) error {
 	ctx, cancel := context.WithTimeout(ctx, registerTimeout)
 	defer cancel()
 	renumber := raftstore.RenumberHost{Name: host.Name, Address: host.Address, Certificate: r.Certificate()}
-	_, err := r.Store.Apply(ctx, renumber, raftstore.PutHost{Host: host})
+	_, err := r.Store.Apply(ctx, renumber, raftstore.RegisterHost{Host: host})
 	return err
 }
 

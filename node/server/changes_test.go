@@ -35,6 +35,7 @@ func TestPlanChangeAndRepeat(t *testing.T) {
 		{"POST /clusters/shop/maintenance", `{"action":"resume"}`, `"changed":false`},
 		{"POST /hosts/db1/drain", "", `"changed":false`},
 		{"POST /hosts/db1/undrain", "", `"changed":false`},
+		{"PUT /hosts/db1/approval", `{"dataCenter":"a"}`, `"changed":false`},
 		{"PUT /webhooks/acme", `{"url":"https://example.org/a"}`, `"changed":false`},
 		{"DELETE /webhooks/acme", "", `"changed":false`},
 		{"DELETE /tokens/eve", "", "already revoked"},

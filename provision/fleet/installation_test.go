@@ -196,3 +196,20 @@ func TestContextIsAdded(t *testing.T) {
 		t.Errorf("after changing the addresses: %+v, %v\n%s", c, err, text)
 	}
 }
+
+// A former initial server does not get the secret key by reporting that it has never run.
+func TestSecretKeyNeverGoesToExcludedHost(t *testing.T) {
+	i, hosts := newTestInstallation(t)
+	stopped := &host.Facts{CA: i.Certificate}
+	if needs, err := i.needsSecretKey(hosts[0], stopped); !needs || err != nil {
+		t.Errorf("an initial server gets no key: %v", err)
+	}
+
+	hosts[0].Server = "never"
+	if needs, err := i.needsSecretKey(hosts[0], stopped); needs || err != nil {
+		t.Errorf("with a stopped daemon: %t, %v", needs, err)
+	}
+	if needs, err := i.needsSecretKey(hosts[0], &host.Facts{}); needs || model.CodeOf(err) != model.CodeRefused {
+		t.Errorf("as a new machine: %t, %v", needs, err)
+	}
+}

@@ -162,6 +162,7 @@ func (in *installer) requestAdmission(ctx context.Context, server *client.Client
 	admission, err := server.AdmitHost(ctx, api.JoinRequest{
 		Name:    t.entry.Name,
 		Address: t.entry.Address,
+		Traits:  new(t.entry.Traits()),
 		Key:     string(pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: public})),
 	})
 	if err != nil {

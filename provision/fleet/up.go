@@ -220,6 +220,7 @@ func (in *installer) plan(ctx context.Context, isNew bool) (int, error) {
 		in.describeRenumbering(ctx)
 	}
 
+	steps += in.planApprovals(ctx, isNew)
 	more, err := in.planProduction(ctx, isNew)
 	return steps + more, err
 }
@@ -348,6 +349,11 @@ func (in *installer) apply(ctx context.Context) error {
 		if err != nil && !awaitsQuorum {
 			return err
 		}
+		if !in.isRenumbering() { // before the daemons restart, or their new configuration would be reported as a claim
+			if err := in.approveHosts(ctx); err != nil && model.CodeOf(err) != model.CodeUnavailable {
+				return err
+			}
+		}
 
 		servers = in.withListedAddresses(servers)
 		in.addSeeds(servers)
@@ -364,6 +370,9 @@ func (in *installer) apply(ctx context.Context) error {
 	}
 
 	if _, err := in.connectAPI(ctx); err != nil {
+		return err
+	}
+	if err := in.approveHosts(ctx); err != nil {
 		return err
 	}
 	if err := in.enableRenewal(ctx); err != nil {

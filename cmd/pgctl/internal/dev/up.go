@@ -92,6 +92,10 @@ func (p *Playground) Up(ctx context.Context, command []string, progress Progress
 		return err
 	}
 
+	if err := p.approveHosts(ctx, api); err != nil {
+		return err
+	}
+
 	ca, err := pki.LoadCA(p.file("ca.pem"), p.file("ca-key.pem"))
 	if err != nil {
 		return err
@@ -108,6 +112,28 @@ func (p *Playground) Up(ctx context.Context, command []string, progress Progress
 		return err
 	}
 	return p.useRepository(ctx, api)
+}
+
+// approveHosts approves the hosts that are new. It leaves alone what the user has approved since.
+func (p *Playground) approveHosts(ctx context.Context, api *client.Client) error {
+	known, err := api.Hosts(ctx, client.ReadOptions{Consistent: true})
+	if err != nil {
+		return err
+	}
+	unapproved := map[string]bool{}
+	for _, h := range known.Hosts {
+		unapproved[h.Name] = h.Unapproved
+	}
+
+	for _, h := range p.Hosts() {
+		if !unapproved[h.Name] {
+			continue
+		}
+		if _, err := api.ApproveHost(ctx, h.Name, model.HostTraits{DataCenter: h.DataCenter}); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // awaitGroup waits until there is a Raft leader and it has heard from all hosts.
