@@ -17,6 +17,10 @@ func impostorScenarios() []Scenario {
 		{Name: "virtual IP: no disk and no daemon", MaxGap: failoverGap, causes: primaryLost, fault: loseDiskAndDaemon},
 		{Name: "virtual IP: deposed without a daemon", MaxGap: failoverGap, causes: primaryLost, fault: deposeWithoutDaemon},
 		{
+			Name: "virtual IP: deposed across a key rotation", MaxGap: failoverGap, causes: primaryLost,
+			fault: deposeAcrossRotation,
+		},
+		{
 			Name: "virtual IP: also on another machine", NoFailover: true, MaxGap: failoverGap,
 			causes: codes{"vip-conflict"}, fault: duplicateVirtualIP,
 		},
@@ -47,7 +51,37 @@ func loseDiskAndDaemon(ctx context.Context, r *run) error {
 }
 
 // deposeWithoutDaemon brings back a former primary that nothing on its host knows to be replaced.
-func deposeWithoutDaemon(ctx context.Context, r *run) (err error) {
+func deposeWithoutDaemon(ctx context.Context, r *run) error {
+	return depose(ctx, r, func() error { return hold(ctx) })
+}
+
+// deposeAcrossRotation also replaces the only key that the virtual IP guard of the former primary has.
+func deposeAcrossRotation(ctx context.Context, r *run) error {
+	if err := r.exec(ctx, r.primaryHost(), "sh", "-ec", checkGuardIsConfined); err != nil {
+		return err
+	}
+
+	return depose(ctx, r, func() error {
+		if err := errors.Join(hold(ctx), r.waitForWrites(ctx)); err != nil {
+			return err
+		}
+		_, err := r.pgctl(ctx, "access", "key", "rotate", "gossip")
+		return err
+	})
+}
+
+// checkGuardIsConfined is a shell script. The capabilities 12 and 13 are CAP_NET_ADMIN and CAP_NET_RAW.
+const checkGuardIsConfined = `
+status=/proc/$(systemctl show --value --property MainPID pgctl-vip-guard)/status
+cat $status
+test "$(stat -c %U $(dirname $status))" = pgctl-vip
+test "$(grep -c '^Cap.*0000000000003000$' $status)" = 5
+grep -q '^NoNewPrivs:.1' $status
+test "$(stat -c '%U %G %a' /run/pgctl-vip/orders.json)" = 'root pgctl-vip 640'
+systemctl show --property SystemCallFilter pgctl-vip-guard | grep -qw recvfrom`
+
+// depose stops the primary's daemon, and cuts its host off while meanwhile runs.
+func depose(ctx context.Context, r *run, meanwhile func() error) (err error) {
 	h := r.primaryHost()
 	if err := r.exec(ctx, h, "systemctl", "stop", "pgctl"); err != nil {
 		return err
@@ -57,7 +91,7 @@ func deposeWithoutDaemon(ctx context.Context, r *run) (err error) {
 	if err := r.Lab.Isolate(ctx, h, hosts.BothWays); err != nil {
 		return err
 	}
-	if err := errors.Join(hold(ctx), r.waitForWrites(ctx), r.Lab.Heal(ctx)); err != nil {
+	if err := errors.Join(meanwhile(), r.waitForWrites(ctx), r.Lab.Heal(ctx)); err != nil {
 		return err
 	}
 

@@ -51,6 +51,7 @@ func (d *daemon) newFeatures(instances instance.Deps) feature.Feature {
 		Janitor:          d.janitor,
 		InstanceExpiries: d.instanceTLS.Expiries,
 		FailoverView:     d.node.CurrentView,
+		GossipKeys:       func() (current, retired [][]byte) { return d.keyring.Installed() }, // it is created later
 		PgBouncerVersion: d.versions.pgBouncerVersion,
 	})
 }

@@ -50,6 +50,9 @@ func (d *daemon) prepareHost(ctx context.Context) error {
 	if err := makePrivateDir(cfg.RuntimeDir()); err != nil {
 		return err
 	}
+	if err := makeVIPGuardDir(cfg); err != nil {
+		return err
+	}
 
 	d.versions = &inventory{network: cfg.OwnsNetwork(), globs: cfg.PostgresPaths, changed: make(chan struct{}, 1)}
 	d.versions.scan(ctx)
@@ -174,8 +177,8 @@ func (d *daemon) openHeartbeats(keys identity.KeySet) (err error) {
 		Heartbeats: d.heartbeats,
 		CaughtUp:   d.catchUp.isDone,
 		Log:        d.log,
-		Step:       keys.Step,
 	}
+	d.keyring.Resume(keys)
 	return nil
 }
 
@@ -288,4 +291,15 @@ func makePrivateDir(dir string) error {
 			WithHint("remove it; the daemon creates it again")
 	}
 	return nil
+}
+
+// makeVIPGuardDir lets the virtual IP guard reach its orders, whose own mode keeps other users out.
+func makeVIPGuardDir(cfg config.Daemon) error {
+	if !cfg.OwnsNetwork() || os.Getuid() != 0 {
+		return nil
+	}
+	if err := makePrivateDir(cfg.VIPGuardDir()); err != nil {
+		return err
+	}
+	return os.Chmod(cfg.VIPGuardDir(), 0o711)
 }

@@ -81,6 +81,7 @@ type Daemon struct {
 
 	FailoverView     func(cluster string) (ha.View, bool) // see node.Node.CurrentView
 	PgBouncerVersion func() string
+	GossipKeys       func() (current, retired [][]byte)        // see identity.Keyring.Installed
 	InstanceExpiries func(model.Incarnation) model.TLSExpiries // see identity.InstanceTLS.Expiries
 }
 
@@ -162,7 +163,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 		storereverts.New(env),
 		tokens.New(env),
 		ui.New(),
-		vip.New(env),
+		vip.New(env, d.GossipKeys),
 		volumes.New(storage),
 		webhooks.New(env),
 		whatif.New(predictor),

@@ -1,6 +1,7 @@
 package identity
 
 import (
+	"bytes"
 	"context"
 	"encoding/base64"
 	"encoding/json"
@@ -8,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
 
 	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/model"
@@ -26,6 +28,20 @@ var errStaleState = model.Errorf(model.CodeUnavailable, "the replicated state ha
 type KeySet struct {
 	Step uint64   `json:"step"`
 	Keys [][]byte `json:"keys"` // the first encrypts, all are accepted
+
+	// Retired are the keys that this host had before, latest first. They are accepted for neither, and never sent.
+	Retired [][]byte `json:"retired,omitempty"`
+}
+
+// maxRetiredKeys is the number of rotations that a virtual IP guard may miss.
+const maxRetiredKeys = 8
+
+// retiredBy returns the keys that are retired once next is installed.
+func (s KeySet) retiredBy(next [][]byte) [][]byte {
+	retired := slices.DeleteFunc(slices.Concat(s.Keys, s.Retired), func(old []byte) bool {
+		return slices.ContainsFunc(next, func(key []byte) bool { return bytes.Equal(key, old) })
+	})
+	return retired[:min(len(retired), maxRetiredKeys)]
 }
 
 func keyringFile(cfg config.Daemon) string { return filepath.Join(cfg.DataDir, "keyring.json") }
@@ -73,8 +89,16 @@ type Keyring struct {
 	CaughtUp   func() bool // reports whether the local state has caught up since startup
 	Log        *slog.Logger
 
-	// Step is the rotation step of the installed keys: initially that from LoadKeys, then updated by Sync.
-	Step uint64
+	installed atomic.Pointer[KeySet]
+}
+
+// Resume sets the keys that are installed at first, which are those from LoadKeys. It must precede Sync and Installed.
+func (k *Keyring) Resume(set KeySet) { k.installed.Store(&set) }
+
+// Installed returns the keys of the KeySet that is in effect. The caller must not modify them.
+func (k *Keyring) Installed() (current, retired [][]byte) {
+	set := k.installed.Load()
+	return set.Keys, set.Retired
 }
 
 // Methods returns the peer RPC with which agents fetch the keys from a server.
@@ -89,28 +113,28 @@ func (k *Keyring) Methods() map[string]peer.Method {
 // Sync installs the keys of the store's current rotation step. It returns the step in effect on this host, even if it
 // fails. It must not be called concurrently.
 func (k *Keyring) Sync(ctx context.Context) (uint64, error) {
+	step := k.installed.Load().Step
 	if !k.CaughtUp() {
-		return k.Step, errStaleState
+		return step, errStaleState
 	}
 	want := k.Store.State().Keyring().Step
-	if want == k.Step {
-		return k.Step, nil
+	if want == step {
+		return step, nil
 	}
 
 	set, err := k.fetch(ctx)
 	if err != nil {
-		return k.Step, err
+		return step, err
 	}
 	if set.Step < want { // the responding server lags behind
-		return k.Step, errStaleState
+		return step, errStaleState
 	}
 
 	if err := k.install(set); err != nil {
-		return k.Step, err
+		return step, err
 	}
-	k.Step = set.Step
 	k.Log.Info("installed gossip and heartbeat keys", "step", set.Step, "keys", len(set.Keys))
-	return k.Step, nil
+	return set.Step, nil
 }
 
 // install saves the keys and then starts using them.
@@ -124,6 +148,7 @@ func (k *Keyring) install(set KeySet) (err error) {
 		}
 	}
 
+	set.Retired = k.installed.Load().retiredBy(set.Keys)
 	data, err := json.Marshal(set)
 	if err != nil {
 		return err
@@ -135,7 +160,11 @@ func (k *Keyring) install(set KeySet) (err error) {
 	if err := k.Gossip.SetKeys(set.Keys); err != nil {
 		return err
 	}
-	return k.Heartbeats.SetKeys(set.Keys)
+	if err := k.Heartbeats.SetKeys(set.Keys); err != nil {
+		return err
+	}
+	k.installed.Store(&set)
+	return nil
 }
 
 // fetch returns the current keys. An empty key stands for the initial one, which is not in the store.

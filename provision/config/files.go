@@ -64,6 +64,15 @@ func (c *Daemon) RuntimeDir() string {
 	return filepath.Clean(c.SocketDir) + "-private"
 }
 
+// VIPGuardDir returns the directory in which the daemon leaves its orders for the virtual IP guard, whose user cannot
+// enter RuntimeDir.
+func (c *Daemon) VIPGuardDir() string {
+	if os.Getuid() != 0 {
+		return c.SocketDir
+	}
+	return filepath.Clean(c.SocketDir) + "-vip"
+}
+
 // RaftDir returns the directory of the Raft log and snapshots.
 func (c *Daemon) RaftDir() string { return filepath.Join(c.DataDir, "raft") }
 

@@ -30,7 +30,8 @@ var stateFiles = []string{
 var programFiles = []string{
 	"/etc/systemd/system/" + DaemonUnit, "/etc/systemd/system/" + GuardUnit,
 	pam.ServicePath, filepath.Dir(pam.LibraryPath), SysctlPath, PreviousBinaryPath,
-	"/run/pgctl", "/run/pgctl-pam", "/run/pgctl-pool", "/run/pgctl-private", "/run/pgctl-sockets", staleDir,
+	"/run/pgctl", "/run/pgctl-pam", "/run/pgctl-pool", "/run/pgctl-private", "/run/pgctl-sockets", "/run/pgctl-vip",
+	staleDir,
 }
 
 // disableUnits also asks systemd about instances, because a restored store may not know all of them.

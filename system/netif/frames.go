@@ -1,6 +1,7 @@
 package netif
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -13,7 +14,7 @@ import (
 const etherType = 0x88b5
 
 // Frames is a socket for Ethernet broadcasts between pgctl's hosts. They reach the machines that ARP and NDP reach, and
-// need neither an IP address nor an open port. Read returns the payload of one frame, possibly with padding.
+// need neither an IP address nor an open port.
 type Frames struct{ *os.File }
 
 // OpenFrames returns a socket that only sends.
@@ -33,6 +34,32 @@ func openFrames(protocol uint16) (Frames, error) {
 // Broadcast sends one frame on the interface with the index link.
 func (f Frames) Broadcast(link int, payload []byte) error {
 	return sendTo(f.File, payload, everyoneOn(link, etherType))
+}
+
+// Receive waits for a broadcast, and returns the size of its payload, which may be padded, and the index of its
+// interface. It fails like Read, also at the deadline.
+func (f Frames) Receive(payload []byte) (size, link int, err error) {
+	raw, err := f.SyscallConn()
+	if err != nil {
+		return 0, 0, err
+	}
+
+	for {
+		var from unix.Sockaddr
+		var receiveErr error
+		err := raw.Read(func(fd uintptr) bool {
+			size, from, receiveErr = unix.Recvfrom(int(fd), payload, 0)
+			return !errors.Is(receiveErr, unix.EAGAIN)
+		})
+		if err := cmp.Or(err, receiveErr); err != nil {
+			return 0, 0, err
+		}
+
+		// A frame of a VLAN that the host is not in arrives on the underlying interface, with another type.
+		if source, ok := from.(*unix.SockaddrLinklayer); ok && source.Pkttype == unix.PACKET_BROADCAST {
+			return size, source.Ifindex, nil
+		}
+	}
 }
 
 func networkOrder(n uint16) uint16 {

@@ -53,7 +53,7 @@ func ensureAccounts(ctx context.Context, p Command) error {
 	}
 	for _, id := range append([]uint32{p.Credential.Uid}, p.Credential.Groups...) {
 		if u := model.OSUser(id); u.Valid() {
-			if err := ensureAccount(ctx, u); err != nil {
+			if err := ensureAccount(ctx, id, u.Name(), "pgctl cluster"); err != nil {
 				return err
 			}
 		}
@@ -61,35 +61,36 @@ func ensureAccounts(ctx context.Context, p Command) error {
 	return nil
 }
 
-// ensureAccount creates the account of u if it is missing, and checks its name and group.
-func ensureAccount(ctx context.Context, u model.OSUser) error {
-	unit := "pgctl-user@" + u.ID() + ".service"
-	account, err := user.LookupId(u.ID())
+// ensureAccount creates the account with an ID if it is missing, and checks its name and group.
+func ensureAccount(ctx context.Context, number uint32, name, description string) error {
+	id := formatID(number)
+	unit := "pgctl-user@" + id + ".service"
+	account, err := user.LookupId(id)
 	if _, missing := errors.AsType[user.UnknownUserIdError](err); missing {
-		account, err = createAccount(ctx, unit, u)
+		account, err = createAccount(ctx, unit, id, fmt.Sprintf("u %s %s %q", name, id, description))
 	}
 
-	if err == nil && (account.Username != u.Name() || account.Gid != u.ID()) {
+	if err == nil && (account.Username != name || account.Gid != id) {
 		err = fmt.Errorf("user %s has ID %s and group ID %s", account.Username, account.Uid, account.Gid)
 	}
 	if err != nil {
-		return model.Errorf(model.CodeUnavailable, "cannot create OS user %s: %w", u.Name(), err).
-			WithHint("no other user or group may have ID %d; see journalctl -u %s", u, unit)
+		return model.Errorf(model.CodeUnavailable, "cannot create OS user %s: %w", name, err).
+			WithHint("no other user or group may have ID %s; see journalctl -u %s", id, unit)
 	}
 	return nil
 }
 
 // createAccount runs systemd-sysusers in a unit, because the daemon cannot write to /etc. If the ID is in use, that
 // either does nothing or picks another one. It returns the account that has the ID afterwards.
-func createAccount(ctx context.Context, unit string, u model.OSUser) (*user.User, error) {
+func createAccount(ctx context.Context, unit, id, line string) (*user.User, error) {
 	path, err := exec.LookPath("systemd-sysusers")
 	if err != nil {
 		return nil, err
 	}
 
-	p := Command{Path: path, Dir: "/", Args: []string{"--inline", fmt.Sprintf(`u %s %d "pgctl cluster"`, u.Name(), u)}}
+	p := Command{Path: path, Dir: "/", Args: []string{"--inline", line}}
 	if _, err := start(ctx, unit, p, append(commandProperties(p), set("Type", "oneshot"))); err != nil {
 		return nil, err
 	}
-	return user.LookupId(u.ID())
+	return user.LookupId(id)
 }

@@ -1,8 +1,8 @@
 // Package vipguard takes a virtual IP away from a host on which it is dead or outdated, without the host's daemon or
 // data disk.
 //
-// The daemon leaves its claims in a file under /run. A separate process, the virtual IP guard, removes an address once
-// nothing listens behind it, or once another host broadcasts a later claim. It never adds one.
+// The daemon leaves its claims and keys in a file under /run. A separate process, the virtual IP guard, removes an
+// address once nothing listens behind it, or once another host broadcasts a later claim. It never adds one.
 //
 // It is not part of the process of package guard, which safety depends on. That one has real-time priority, allocates
 // no memory and reads nothing from the network.
@@ -27,27 +27,35 @@ import (
 	"github.com/pgctl/pgctl/system/userfs"
 )
 
-// WriteClaims atomically replaces the claims in file. It fails like [durable.Options.WriteFile].
-func WriteClaims(file string, claims []Claim) error {
-	text, err := json.Marshal(claims)
+// Orders are all that a guard knows of the installation.
+type Orders struct {
+	Keys   Keys    `json:"keys"`
+	Claims []Claim `json:"claims"`
+}
+
+// WriteOrders atomically replaces file, which only its owner and group can read. A nil owner stands for this process.
+// It fails like [durable.Options.WriteFile].
+func WriteOrders(file string, owner *durable.Owner, o Orders) error {
+	text, err := json.Marshal(o)
 	if err != nil {
 		return err
 	}
 
-	volatile := durable.Options{TempSuffix: ".new", SkipFileSync: true, SkipDirSync: true} // like the addresses
-	return volatile.WriteFile(file, text)
+	// It is as volatile as the addresses.
+	options := durable.Options{Mode: 0o640, Owner: owner, TempSuffix: ".new", SkipFileSync: true, SkipDirSync: true}
+	return options.WriteFile(file, text)
 }
 
-func readClaims(file string) (claims []Claim, err error) {
+func readOrders(file string) (o Orders, err error) {
 	text, err := userfs.Own.ReadFile(file)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
+		return o, nil
 	}
 	if err != nil {
-		return nil, err
+		return o, err
 	}
-	err = json.Unmarshal(text, &claims)
-	return claims, err
+	err = json.Unmarshal(text, &o)
+	return o, err
 }
 
 // Release resets the connections to an address and then removes it. In the other order the resets could not be sent,
@@ -72,7 +80,7 @@ type guard struct {
 	log    *slog.Logger
 	frames netif.Frames
 
-	claims     []Claim                      // as last read
+	orders     Orders                       // as last read
 	closedAt   map[netip.Addr]time.Duration // when the port was first seen closed, since boot
 	notifiedAt time.Duration
 	lastError  string
@@ -86,12 +94,12 @@ func Run(ctx context.Context, file string, log *slog.Logger) error {
 		return err
 	}
 	defer frames.Close()
-	stop := context.AfterFunc(ctx, func() { _ = frames.Close() }) // ends a Read
+	stop := context.AfterFunc(ctx, func() { _ = frames.Close() }) // ends a Receive
 	defer stop()
 
 	g := &guard{file: file, log: log, frames: frames}
 	for err == nil {
-		g.report(g.check(nil))
+		g.report(g.check(notice{}))
 		err = g.listen()
 	}
 	if ctx.Err() != nil {
@@ -115,7 +123,7 @@ func (g *guard) listen() error {
 
 	frame := make([]byte, maxNoticeSize)
 	for {
-		size, err := g.frames.Read(frame)
+		size, link, err := g.frames.Receive(frame)
 		if errors.Is(err, os.ErrDeadlineExceeded) {
 			return nil
 		}
@@ -123,17 +131,22 @@ func (g *guard) listen() error {
 			return err
 		}
 
-		rivals := parseNotice(frame[:size])
-		if slices.ContainsFunc(g.claims, func(c Claim) bool { return rivals[c.Address] != 0 }) {
-			g.report(g.check(rivals))
+		if n := parseNotice(frame[:size], link); g.concerns(n) {
+			g.report(g.check(n))
 		}
 	}
 }
 
-// check carries out the verdict on each claimed address that the host has. rivals is the content of a notice, or nil.
-func (g *guard) check(rivals map[netip.Addr]uint64) (err error) {
-	g.claims, err = readClaims(g.file)
-	if err != nil || len(g.claims) == 0 {
+// concerns reports whether n is genuine and names a claimed address. All other frames cause no further work.
+func (g *guard) concerns(n notice) bool {
+	named := slices.ContainsFunc(g.orders.Claims, func(c Claim) bool { return n.indexes[c.Address] != 0 })
+	return named && slices.ContainsFunc(slices.Concat(g.orders.Keys.Current, g.orders.Keys.Retired), n.isSignedWith)
+}
+
+// check carries out the verdict on each claimed address that the host has. n may be the zero notice.
+func (g *guard) check(n notice) (err error) {
+	g.orders, err = readOrders(g.file)
+	if err != nil || len(g.orders.Claims) == 0 {
 		g.closedAt = nil
 		return err
 	}
@@ -141,7 +154,7 @@ func (g *guard) check(rivals map[netip.Addr]uint64) (err error) {
 	now := clock.SinceBoot()
 	g.report(g.watchPorts(now))
 	noticeDue := now-g.notifiedAt >= NoticeInterval
-	if len(rivals) == 0 && len(g.closedAt) == 0 && !noticeDue {
+	if len(n.indexes) == 0 && len(g.closedAt) == 0 && !noticeDue {
 		return nil
 	}
 	present, err := netif.Addresses()
@@ -150,14 +163,14 @@ func (g *guard) check(rivals map[netip.Addr]uint64) (err error) {
 	}
 
 	defended := map[int][]netip.Addr{}
-	for _, c := range g.claims {
+	for _, c := range g.orders.Claims {
 		a, ok := netif.FindOurs(present, c.Address)
 		if !ok {
 			delete(g.closedAt, c.Address) // if it returns, its service gets the full time again
 			continue
 		}
 
-		switch Decide(c, g.closedFor(c, now), rivals[c.Address]) {
+		switch Decide(c, g.closedFor(c, now), n.rival(c, a.Link, g.orders.Keys)) {
 		case Keep:
 			continue
 		case Defend:
@@ -173,7 +186,7 @@ func (g *guard) check(rivals map[netip.Addr]uint64) (err error) {
 
 	if noticeDue {
 		g.notifiedAt = now
-		err = errors.Join(err, Notify(g.frames, present, g.claims))
+		err = errors.Join(err, Notify(g.frames, present, g.orders))
 	}
 	for link, addresses := range defended {
 		err = errors.Join(err, announce(link, addresses))
@@ -184,7 +197,7 @@ func (g *guard) check(rivals map[netip.Addr]uint64) (err error) {
 // watchPorts updates closedAt. If the kernel does not list the ports, none counts as closed.
 func (g *guard) watchPorts(now time.Duration) error {
 	var ports []int
-	for _, c := range g.claims {
+	for _, c := range g.orders.Claims {
 		ports = append(ports, c.Port)
 	}
 
@@ -195,7 +208,7 @@ func (g *guard) watchPorts(now time.Duration) error {
 		return err
 	}
 
-	for _, c := range g.claims {
+	for _, c := range g.orders.Claims {
 		if !closed[c.Port] {
 			continue
 		}

@@ -3,14 +3,18 @@ package vip
 import (
 	"path/filepath"
 
+	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/node/health"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/service"
+	"github.com/pgctl/pgctl/system/systemd"
+	"github.com/pgctl/pgctl/system/vipguard"
 )
 
-// New returns the feature that allocates virtual IPs and moves them with the roles of instances.
-func New(env feature.Env) feature.Feature {
+// New returns the feature that allocates virtual IPs and moves them with the roles of instances. gossipKeys returns
+// the keys that the host has installed, and those that it had before.
+func New(env feature.Env, gossipKeys func() (current, retired [][]byte)) feature.Feature {
 	allocator := &Allocator{Store: env.Store, Peers: env.Peers, HostStatus: env.HostStatus, LiveStatus: env.LiveStatus}
 	f := feature.Feature{
 		Routes:            routes(env.Store),
@@ -23,9 +27,13 @@ func New(env feature.Env) feature.Feature {
 		holder := &Holder{
 			Host:        env.Config.Name,
 			Store:       env.Store,
-			ClaimsFile:  filepath.Join(env.Config.RuntimeDir(), "virtual-ips.json"),
+			OrdersFile:  filepath.Join(env.Config.VIPGuardDir(), "orders.json"),
+			Keys:        func() vipguard.Keys { return vipguard.DeriveKeys(gossipKeys()) },
 			RecordEvent: env.RecordEvent,
 			Log:         env.Log,
+		}
+		if systemd.IsService() {
+			holder.OrdersOwner = &durable.Owner{GID: systemd.VIPGuardUser}
 		}
 		tickler := &Tickler{
 			Host:     env.Config.Name,
@@ -36,7 +44,7 @@ func New(env feature.Env) feature.Feature {
 		}
 		f.HostControllers = []service.Controller{
 			holder.Controller(),
-			guardController(holder.Host, holder.ClaimsFile),
+			guardController(holder.Host, holder.OrdersFile),
 			tickler.Controller(),
 		}
 		f.Details = []feature.DetailsFunc{holder.AddDetails}

@@ -12,7 +12,7 @@ import (
 
 // guardController returns the controller that starts the virtual IP guard on a host that may get an address, so that no
 // failover has to. systemd keeps it running.
-func guardController(host, claimsFile string) service.Controller {
+func guardController(host, ordersFile string) service.Controller {
 	current := false // the guard runs this daemon's binary
 	return service.Controller{
 		Name:   "virtual-ip-guard",
@@ -29,7 +29,7 @@ func guardController(host, claimsFile string) service.Controller {
 				return 0, err
 			}
 
-			command := systemd.Command{Path: binary, Args: []string{"vip", "guard", claimsFile}, Dir: "/"}
+			command := systemd.Command{Path: binary, Args: []string{"vip", "guard", ordersFile}, Dir: "/"}
 			if err := systemd.EnsureVIPGuard(ctx, command, !current); err != nil {
 				return 0, err
 			}

@@ -22,6 +22,8 @@ import (
 // rivalEnv makes TestNetwork a host without a daemon. It has the subnet, an address, and the index of its claim.
 const rivalEnv = "PGCTL_VIP_TEST_RIVAL"
 
+func noticeKeys() vipguard.Keys { return vipguard.DeriveKeys([][]byte{[]byte("gossip key")}, nil) }
+
 // runRival adds the address, listens behind it, and guards it until the process is killed.
 func runRival(t *testing.T) {
 	must := func(err error) {
@@ -45,7 +47,7 @@ func runRival(t *testing.T) {
 	must(err)
 	must(netif.AddAddress(link.Index, claim.Address))
 	file := filepath.Join(t.TempDir(), "claims")
-	must(vipguard.WriteClaims(file, []vipguard.Claim{claim}))
+	must(vipguard.WriteOrders(file, nil, vipguard.Orders{Keys: noticeKeys(), Claims: []vipguard.Claim{claim}}))
 	must(vipguard.Run(t.Context(), file, slog.Default()))
 }
 
@@ -70,7 +72,7 @@ func (n *network) startGuard() {
 	ctx, cancel := context.WithCancel(n.Context())
 	var running sync.WaitGroup
 	running.Go(func() {
-		if err := vipguard.Run(ctx, n.claimsFile, slog.Default()); err != nil {
+		if err := vipguard.Run(ctx, n.ordersFile, slog.Default()); err != nil {
 			n.Error(err)
 		}
 	})

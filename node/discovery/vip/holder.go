@@ -17,11 +17,13 @@ import (
 	"maps"
 	"net"
 	"net/netip"
+	"reflect"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/raftstore"
@@ -53,8 +55,10 @@ type Store interface {
 type Holder struct {
 	Host        string
 	Store       Store
-	ClaimsFile  string            // see vipguard.WriteClaims
-	RecordEvent func(model.Event) // may block
+	OrdersFile  string               // see vipguard.WriteOrders
+	OrdersOwner *durable.Owner       // of that file
+	Keys        func() vipguard.Keys // must not block; the host's record changes with them
+	RecordEvent func(model.Event)    // may block
 	Log         *slog.Logger
 
 	faults atomic.Pointer[map[string]model.VirtualIPFaults] // by cluster
@@ -62,7 +66,7 @@ type Holder struct {
 	mu        sync.Mutex // is held while addresses change, but not during a probe
 	clean     bool       // no address is held
 	tenures   map[netip.Addr]*tenure
-	published []vipguard.Claim         // in ClaimsFile; nil before the first write
+	published *vipguard.Orders         // in OrdersFile; nil before the first write
 	reported  map[string]time.Duration // time of the last event by kind and address
 	frames    netif.Frames             // stays open, since closing it would make each failover wait for the kernel
 }
@@ -171,20 +175,20 @@ func (h *Holder) hold() error {
 	return err
 }
 
-// publish gives the claims to the guard, if they have changed. The caller holds mu.
+// publish gives the claims and keys to the guard, if they have changed. The caller holds mu.
 func (h *Holder) publish() error {
-	claims := []vipguard.Claim{}
+	orders := &vipguard.Orders{Keys: h.Keys()}
 	for _, addr := range slices.SortedFunc(maps.Keys(h.tenures), netip.Addr.Compare) {
-		claims = append(claims, h.tenures[addr].Claim)
+		orders.Claims = append(orders.Claims, h.tenures[addr].Claim)
 	}
-	if h.published != nil && slices.Equal(claims, h.published) {
+	if reflect.DeepEqual(orders, h.published) {
 		return nil
 	}
 
-	if err := vipguard.WriteClaims(h.ClaimsFile, claims); err != nil {
+	if err := vipguard.WriteOrders(h.OrdersFile, h.OrdersOwner, *orders); err != nil {
 		return err
 	}
-	h.published = claims
+	h.published = orders
 	return nil
 }
 
@@ -249,9 +253,9 @@ func (h *Holder) notify(present []netif.Address, claims []claim) (err error) {
 		}
 	}
 
-	var notice []vipguard.Claim
+	notice := vipguard.Orders{Keys: h.Keys()}
 	for _, c := range claims {
-		notice = append(notice, h.tenures[c.addr].Claim)
+		notice.Claims = append(notice.Claims, h.tenures[c.addr].Claim)
 	}
 	return vipguard.Notify(h.frames, present, notice)
 }

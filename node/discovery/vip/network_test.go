@@ -41,7 +41,7 @@ type network struct {
 	store         *raftstore.Store
 	client, rival string // PIDs of processes in those namespaces
 
-	claimsFile string
+	ordersFile string
 	events     chan model.Event
 
 	subnet  string
@@ -77,7 +77,7 @@ func TestNetwork(t *testing.T) {
 	} {
 		t.Run(family, func(t *testing.T) {
 			n.T = t
-			n.claimsFile = t.TempDir() + "/claims"
+			n.ordersFile = t.TempDir() + "/claims"
 			n.events = make(chan model.Event, 10)
 			n.connect()
 			n.checkAllocation()
@@ -275,7 +275,9 @@ func (n *network) leadsHere(address string) bool {
 
 func (n *network) startHolder() (holder *vip.Holder, stop func()) {
 	record := func(e model.Event) { n.events <- e }
-	holder = &vip.Holder{Host: "here", Store: n.store, ClaimsFile: n.claimsFile, RecordEvent: record, Log: slog.Default()}
+	holder = &vip.Holder{
+		Host: "here", Store: n.store, OrdersFile: n.ordersFile, Keys: noticeKeys, RecordEvent: record, Log: slog.Default(),
+	}
 	return holder, n.start(holder.Controller())
 }
 
