@@ -1536,6 +1536,34 @@ paths:
         "429": {$ref: '#/components/responses/TooMany'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Error'}
+  /hosts/{name}/approval:
+    put:
+      operationId: approveHost
+      summary: Set the data center, labels, server policy and witness flag of a host
+      security: [{certificate: [admin]}, {token: [admin]}]
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/HostTraits'}}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
+        "400": {$ref: '#/components/responses/Invalid'}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "422": {$ref: '#/components/responses/Refused'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
   /hosts/{name}/drain:
     post:
       operationId: drainHost
@@ -3880,6 +3908,7 @@ components:
         dsn: {type: string, description: 'a URI, or a JDBC URL'}
         keywords: {type: string, description: keyword/value format; libpq and pgx only}
         service: {type: string, description: '`service` is the body of a section of pg_service.conf, one keyword=value per line; libpq only.'}
+        channelBinding: {type: boolean, description: '`channelBinding` means that the string makes the server prove with SCRAM that it is this cluster.'}
         warnings: {type: array, items: {type: string}, description: '`warnings` name the failovers that the driver will not follow with this string.'}
         index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
         ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
@@ -4371,11 +4400,14 @@ components:
         foreignPorts: {type: array, items: {type: integer}, description: '`foreignPorts` are the TCP ports on which other programs listen, sorted, without system and ephemeral ones.'}
         closedPam: {type: array, items: {type: string}, description: '`closedPam` lists the files and directories of the PAM module whose modes keep PostgreSQL out.'}
         unguarded: {type: boolean, description: '`unguarded` is set while the host''s configuration wants a guard, but none is running.'}
+        declared: {$ref: '#/components/schemas/HostTraits', description: '`declared` is what the host''s configuration says, if that differs from the traits above, which are in effect.'}
+        unapproved: {type: boolean, description: '`unapproved` is set until an admin approves the host. Meanwhile it counts as a witness that may not be a server.'}
         instances: {type: array, items: {type: string}, description: sorted}
         state: {type: string, enum: [up, busy, stopped, unknown, unreachable], description: absent if no heartbeat was received}
         heartbeatAgeMs: {type: integer, description: absent if no heartbeat was received}
         diskFaults: {type: array, items: {$ref: '#/components/schemas/DiskFault'}, description: '`diskFaults` lists the disks that have stalled or failed, as the host last reported.'}
         virtualIPs: {type: boolean, description: '`virtualIPs` is true if a pool of virtual IPs is in one of its subnets.'}
+        approved: {$ref: '#/components/schemas/HostTraits', description: '`approved` is what an admin has approved. The host may have chosen less.'}
     HostLoad:
       type: object
       description: HostLoad is the number of primaries on a host before and after the moves.
@@ -4402,6 +4434,15 @@ components:
         key: {type: string}
         ca: {type: string}
         crl: {type: string}
+    HostTraits:
+      type: object
+      description: HostTraits are the fields of a Host that decide which instances and keys it may get. An admin approves them.
+      required: [dataCenter]
+      properties:
+        dataCenter: {type: string}
+        labels: {type: object, additionalProperties: {type: string}}
+        mayServe: {type: string, description: 'may become a server: auto (""), always, never'}
+        witness: {type: boolean, description: gets no instances}
     HostUsage:
       type: object
       description: HostUsage is the resource usage of a whole host.
@@ -4591,6 +4632,7 @@ components:
         name: {type: string}
         address: {type: string, description: IP address for applications and other hosts}
         key: {type: string, description: 'public key, PEM'}
+        traits: {$ref: '#/components/schemas/HostTraits', description: '`traits` are approved for the host. Without them it gets no instances and no vote until it is approved.'}
     JoinResponse:
       type: object
       description: JoinResponse has the credentials and addresses that a new host needs to join the installation.
@@ -4996,6 +5038,7 @@ components:
         error: {type: string, description: 'why it has failed, or why the data is being copied again'}
         notes: {type: array, items: {type: string}, description: 'what the copy leaves out, or what is left to do by hand'}
         xidNotes: {type: array, items: {type: string}, description: '`xidNotes` name the columns that held transaction IDs at the time of the copy. The plan of a cutover repeats them.'}
+        consents: {type: array, items: {type: string}, description: '`consents` names the objects whose owners'' code may run with the rights of the migration, in either direction, as in "shop/public.item:code".'}
         cutover: {$ref: '#/components/schemas/MigrationCutover', description: the current or latest one}
         sourceReadOnly: {type: boolean, description: '`sourceReadOnly` is true if pgctl may have made the source of an import read-only.'}
         status: {$ref: '#/components/schemas/MigrationStatus'}
@@ -5031,7 +5074,7 @@ components:
         allowSlotLoss: {type: boolean, description: agree that an upgrade loses the slots of consumers}
         dryRun: {type: boolean}
         revision: {type: integer, description: 'if set, the cluster must still have this one'}
-        accept: {type: array, items: {type: string}, description: '`accept` has the names of the differences that may stay, such as "shop/public.item".'}
+        accept: {type: array, items: {type: string}, description: '`accept` has the names of the differences that may stay, such as "shop/public.item". One that ends in ":code" is a consent, which lasts for the rest of the migration. With one, a retry copies only if the link has failed.'}
         kind: {type: string, enum: [import, upgrade], description: '`kind`, if set, refuses the request for a migration of the other kind.'}
     MigrationStatus:
       type: object
@@ -6173,7 +6216,7 @@ components:
         host: {type: string, description: 'comma-separated, as in libpq'}
         port: {type: string, description: 'one for all hosts or one for each; empty: 5432'}
         sourceDatabase: {type: string}
-        secret: {type: string, description: 'has username and password, and optionally sslmode and ca.crt'}
+        secret: {type: string, description: 'has username and password, and optionally TLS settings'}
     Switchover:
       type: object
       description: Switchover is an operator-requested change of primary that is in progress. A new Raft leader restarts its timeout.
