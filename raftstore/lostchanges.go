@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pgctl/pgctl/model/approval"
 	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/approval"
 )
 
 // comparison finds the changes that a kept state has and the current one lacks.
