@@ -140,6 +140,7 @@ type CloneRequest struct {
 	Thin     bool   `json:"thin,omitempty"`
 	Expires  string `json:"expires,omitempty"`
 	Mask     string `json:"mask,omitempty"`
+	MaskUser string `json:"maskUser,omitempty"`
 }
 
 // CloneManifest is the response to a CloneRequest.

@@ -49,6 +49,9 @@ var cloneSection = section{
 			causes(EffectNone, ""),
 		bind("spec.clone.mask", func(s *spec) *string { return &s.Clone.Mask },
 			(*reader).cloneMask, text("psql script that runs in the copy before any client can connect")),
+		bind("spec.clone.maskUser", func(s *spec) *string { return &s.Clone.MaskUser }, roleNames.read,
+			text("Role with whose rights the mask runs; by default the owner of the databases")).
+			causes(EffectNone, "the code of the tables that the mask changes gets this role's rights too"),
 		{path: "spec.clone.s3_wal_path", treatment: refused, note: noSpiloArchive},
 		{path: "spec.clone.s3_endpoint", treatment: refused, note: noSpiloArchive},
 		{path: "spec.clone.s3_access_key_id", treatment: refused, note: noSpiloArchive},

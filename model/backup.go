@@ -3,6 +3,7 @@ package model
 import (
 	"cmp"
 	"maps"
+	"slices"
 	"time"
 )
 
@@ -87,6 +88,18 @@ type Clone struct {
 	Thin    bool          `json:"thin,omitempty"`    // share the blocks of a running instance, by reflink
 	Expires time.Duration `json:"expires,omitempty"` // the copy is deleted this long after its creation; 0: never
 	Mask    string        `json:"mask,omitempty"`    // a psql script that runs in the copy before it opens
+	// MaskUser is the role with whose rights Mask runs; see [ClusterSpec.MaskUser].
+	MaskUser string `json:"maskUser,omitempty"`
+}
+
+// MaskUser returns the role with whose rights the mask of a clone runs, and with it the code of the tables that the mask
+// changes. By default that is the owner of the declared databases. It returns "" if those have no single owner.
+func (s *ClusterSpec) MaskUser() string {
+	owners := slices.Compact(slices.Sorted(maps.Values(s.AllDatabases())))
+	if s.Clone.MaskUser == "" && len(owners) == 1 {
+		return owners[0]
+	}
+	return s.Clone.MaskUser
 }
 
 // HasTarget reports whether recovery ends at a given time or LSN.

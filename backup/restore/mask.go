@@ -14,13 +14,27 @@ import (
 
 	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/session"
 )
 
 // thinAnalyzeLimit is the size in bytes of the largest table that is analyzed in a thin clone. ANALYZE sets hint bits,
 // so the clone would no longer share the pages that it reads.
 const thinAnalyzeLimit = 8 << 20
+
+// maskLogin exists while a mask runs. It logs in for PostRestore.MaskUser, which may be unable to, and has no other
+// rights. So the code of the masked tables gains nothing by changing its role.
+const maskLogin = "pgctl_mask"
+
+// createMaskLoginSQL takes maskLogin and the quoted user. The settings override those of a database, like
+// session.ToolOptions. Without row_security, a policy makes the mask fail instead of hiding rows from it.
+const createMaskLoginSQL = `drop role if exists %[1]s;
+	create role %[1]s login in role %[2]s;
+	alter role %[1]s set role = %[2]s;
+	alter role %[1]s set row_security = off;
+	alter role %[1]s set default_transaction_read_only = off;
+	alter role %[1]s set statement_timeout = 0;
+	alter role %[1]s set idle_session_timeout = 0;
+	alter role %[1]s set temp_file_limit = -1`
 
 // maskError is a failure of the mask itself, which another backup or repository would not avoid.
 type maskError struct{ error }
@@ -66,19 +80,56 @@ func (p replayer) mask(ctx context.Context, s *server, post PostRestore) (notes 
 }
 
 // runMask runs the user's script while only this job can reach the server. One that has failed is not tried again.
-func (p replayer) runMask(ctx context.Context, s *server, post PostRestore) error {
-	const scriptFailed = 3 // psql's exit status
+func (p replayer) runMask(ctx context.Context, s *server, post PostRestore) (err error) {
 	p.report(datacopy.Progress{Step: "running the mask"})
+	conn, err := s.sharedSession(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, conn.Close(ctx)) }()
+
+	var exists bool
+	err = conn.QueryRow(ctx, "select exists (select from pg_roles where rolname = $1)", post.MaskUser).Scan(&exists)
+	if err != nil {
+		return err
+	}
+	if !exists {
+		return maskFailure(fmt.Sprintf("role %q does not exist; set spec.clone.maskUser", post.MaskUser))
+	}
+
+	if _, err := conn.Exec(ctx, fmt.Sprintf(createMaskLoginSQL, maskLogin, session.Quote(post.MaskUser))); err != nil {
+		return err
+	}
+	if err := p.runMaskScript(ctx, s, post); err != nil {
+		return err
+	}
+	if _, err := conn.Exec(ctx, "drop role "+maskLogin); err != nil {
+		return maskError{err}
+	}
+	return nil
+}
+
+func (p replayer) runMaskScript(ctx context.Context, s *server, post PostRestore) error {
+	const noSession, scriptFailed = 2, 3 // psql's exit statuses
 	// Results and the details of errors have rows that are not masked yet. psql would roll back an open transaction, and
 	// report success.
-	err := p.runTool(ctx, "psql", "--no-psqlrc", "--quiet", "--set=ON_ERROR_STOP=1", "--set=VERBOSITY=terse",
+	err := p.runToolWith(ctx, "", "psql", "--no-psqlrc", "--quiet", "--set=ON_ERROR_STOP=1", "--set=VERBOSITY=terse",
 		"--output", os.DevNull, "--file", post.MaskFile, "--command=commit",
-		"--host", s.dir, "--username", config.AgentRole, post.MaskDatabase)
-	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == scriptFailed {
+		"--host", s.dir, "--username", maskLogin, post.MaskDatabase)
+
+	exit, exited := errors.AsType[*exec.ExitError](err)
+	switch {
+	case exited && exit.ExitCode() == scriptFailed:
 		_, reason, _ := strings.Cut(err.Error(), post.MaskFile+":")
-		return maskError{model.PermanentFailure(fmt.Errorf("the mask has failed, so the copy stays closed: line %s", reason))}
+		return maskFailure(fmt.Sprintf("line %s (it ran as %s)", reason, post.MaskUser))
+	case exited && exit.ExitCode() == noSession:
+		return maskError{fmt.Errorf("the mask has no session as %s: %w", post.MaskUser, err)}
 	}
 	return err
+}
+
+func maskFailure(reason string) error {
+	return maskError{model.PermanentFailure(errors.New("the mask has failed, so the copy stays closed: " + reason))}
 }
 
 // adoptRegion gives a session the source's session.Regional settings, unless its database has its own.

@@ -132,8 +132,13 @@ func describeEnd(fork model.TimelineSwitch, stop archive.Stop, logged string, no
 }
 
 func (p Postgres) runTool(ctx context.Context, name string, args ...string) error {
+	return p.runToolWith(ctx, session.ToolOptions, name, args...)
+}
+
+// runToolWith runs a client program whose sessions get the given options, as in PGOPTIONS.
+func (p Postgres) runToolWith(ctx context.Context, options, name string, args ...string) error {
 	cmd := exec.CommandContext(ctx, filepath.Join(p.Bin, name), args...)
-	cmd.Env = append(os.Environ(), "PGOPTIONS="+session.ToolOptions+" -c client_min_messages=error")
+	cmd.Env = append(os.Environ(), "PGOPTIONS="+options+" -c client_min_messages=error")
 	output, err := cmd.CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("%s: %w: %.500s", name, err, strings.Join(strings.Fields(string(output)), " "))

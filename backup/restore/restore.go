@@ -69,6 +69,7 @@ type PostRestore struct {
 	CronDatabase string `json:"cronDatabase,omitempty"` // cron.database_name
 	MaskFile     string `json:"maskFile,omitempty"`     // a psql script that runs after recovery
 	MaskDatabase string `json:"maskDatabase,omitempty"` // in which it begins
+	MaskUser     string `json:"maskUser,omitempty"`     // with whose rights
 
 	// Standbys are restored to the same point by RestoreUnpromoted, and will need the WAL from there on.
 	Standbys []model.Incarnation `json:"standbys,omitempty"`

@@ -33,7 +33,8 @@ func cloneCommand() *command {
 			&cli.StringFlag{Name: "instance", Usage: "copy the running `INSTANCE`, with all WAL that it has"},
 			&cli.BoolFlag{Name: "thin", Usage: "share the blocks of a running instance; needs XFS or Btrfs"},
 			expiresFlag("", "delete the copy after `DURATION`, such as 8h or 7d"),
-			&cli.StringFlag{Name: "mask", Usage: "run the psql script `FILE` before any client can connect"}),
+			&cli.StringFlag{Name: "mask", Usage: "run the psql script `FILE` before any client can connect"},
+			&cli.StringFlag{Name: "mask-user", Usage: "run the mask as `ROLE` instead of the owner of the databases"}),
 		Prints: []any{[]api.ClusterPlan{}},
 	}, cloneCluster)
 }
@@ -84,6 +85,7 @@ func (s *session) cloneRequest(name string) (api.CloneRequest, error) {
 		Thin:           s.Bool("thin"),
 		Expires:        s.String("expires"),
 		Mask:           mask,
+		MaskUser:       s.String("mask-user"),
 	}, nil
 }
 

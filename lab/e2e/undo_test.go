@@ -252,7 +252,8 @@ func TestIncompleteUndoAndDerivedRows(t *testing.T) {
 	if err := os.WriteFile(mask, []byte("update person set email = 'x'; truncate login"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	wantOutput(t, mustRun(t, "clone", s.name, "masked", "--mask", mask), "unpopulated: public.fragile")
+	out = mustRun(t, "clone", s.name, "masked", "--mask", mask, "--mask-user", "postgres")
+	wantOutput(t, out, "spec.clone.maskUser: postgres", "unpopulated: public.fragile")
 	waitForResult(t, s.superuser("masked"), leaks, "0")
 	waitForResult(t, s.superuser("masked"), "select count(*) from pg_stats where tablename = 'person'", "2")
 }

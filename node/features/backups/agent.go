@@ -245,6 +245,7 @@ func postRestoreFor(c *model.Cluster, pg *control.Handle) restore.PostRestore {
 	}
 
 	h.MaskFile = pg.MaskFile()
+	h.MaskUser = c.Spec.MaskUser()
 	h.MaskDatabase = "postgres"
 	if declared := slices.Collect(maps.Keys(c.Spec.AllDatabases())); len(declared) == 1 {
 		h.MaskDatabase = declared[0]

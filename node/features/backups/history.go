@@ -159,6 +159,7 @@ func (h handlers) cloneManifest(w http.ResponseWriter, r *http.Request) error {
 	target.Instance = request.Instance
 	target.Thin = request.Thin
 	target.Mask = request.Mask
+	target.MaskUser = request.MaskUser
 	if request.Expires != "" {
 		target.Expires, err = model.ParseDuration(request.Expires, "expires")
 		if err != nil {

@@ -40,6 +40,11 @@ func prepare(p *feature.Plan) (warnings []string, err error) {
 		return nil, model.Invalid("spec.clone.thin", "copies the present, so it excludes a target and a backup")
 	case wanted.Spec.Standby.Enabled() && (clone.Thin || clone.Mask != ""):
 		return nil, model.Invalid("spec.standby", "cannot be combined with spec.clone.thin or spec.clone.mask")
+	case clone.Mask == "" && clone.MaskUser != "":
+		return nil, model.Invalid("spec.clone.maskUser", "needs spec.clone.mask")
+	case current == nil && clone.Mask != "" && wanted.Spec.MaskUser() == "":
+		return nil, model.Invalid("spec.clone.maskUser", "is required, since the declared databases have no single owner").
+			WithHint("name a role here or with --mask-user; the code of the tables that the mask changes gets its rights")
 	case wanted.Spec.DeletionProtection && (clone.Expires != 0 || (clone.Thin && current == nil)):
 		return nil, model.Invalid(protection, "cannot be combined with spec.clone.expires or spec.clone.thin")
 	case current != nil && current.Spec.Clone.Expires == 0 && wanted.Spec.Clone.Expires != 0:
