@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pgctl/pgctl/model"
@@ -50,6 +51,34 @@ func TestProbeSchema(t *testing.T) {
 			t.Errorf("the owner's session has only run %q", places)
 		}
 	})
+}
+
+func TestReplacedSequenceRunsNoCode(t *testing.T) {
+	pg := pgtest.Start(t, pgtest.Options{Version: pgtest.Oldest(t)})
+	log := pg.CreateProbes()
+	asOwner := "--username=" + pgtest.ProbeOwner
+	conn, err := pgx.Connect(t.Context(), pg.DSN())
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for kind, replacement := range map[string]string{
+		"view":  "create view unused as select who('view') last_value, true is_called",
+		"table": "create table unused (last_value int, is_called bool); create index on unused ((last_value + who('plan')))",
+	} {
+		pg.SQL("create sequence unused", asOwner)
+		listed, err := collect[sequence](t.Context(), conn, sequencesSQL)
+		if err != nil || len(listed) != 1 {
+			t.Fatal(listed, err)
+		}
+
+		pg.SQL("drop sequence unused;"+replacement, asOwner)
+		if _, err := conn.Exec(t.Context(), listed[0].Query+" union all "+listed[0].Query); err == nil {
+			t.Errorf("a %s was read as a sequence", kind)
+		}
+		pg.SQL("drop "+kind+" unused", asOwner)
+	}
+	pgtest.CheckProbes(t, log())
 }
 
 const ownedSQL = `set role clerk; set search_path = public;

@@ -10,7 +10,6 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/postgres/session"
 )
 
 // Table is a relation that stores rows: an ordinary table, a partition or a populated materialized view.
@@ -110,26 +109,33 @@ func (t Table) Difference(database string, a, b Digest) model.Difference {
 // Sequences maps the quoted names of sequences to their states, which are the further arguments of setval.
 type Sequences map[string]string
 
+// sequence has the state of one that has been used, and otherwise the query that finds it.
+type sequence struct{ Name, State, Query string }
+
+// sequencesSQL has the fields of sequence. Before PostgreSQL 18, the next value of one that is unused or restarted can
+// only be read by its name, which may have passed to another relation. The query then fails before it can run the code
+// of that: a view has no tableoid, and the division is done before the indexes of a table are looked at.
+const sequencesSQL = `select c.oid::regclass::text, coalesce(pg_sequence_last_value(c.oid)::text || ', true', ''),
+		format($$select %L, concat(last_value, ', ', is_called::text), '' from $$, c.oid::regclass) ||
+		case when current_setting('server_version_num')::int >= 180000 then format('pg_get_sequence_data(%s::oid)', c.oid)
+			else format('%s where tableoid = %s::oid and 1 / (%1$L::regclass::oid = %2$s::oid)::int = 1',
+				c.oid::regclass, c.oid) end
+	from pg_class c where c.relkind = 'S' and ` + permanentSQL + ` and ` + readableSQL
+
 // ReadSequences returns all sequences that the session may read, or the error of a query.
 func ReadSequences(ctx context.Context, conn *pgx.Conn) (Sequences, error) {
-	type sequence struct{ Name, State, Source string }
-	all, err := collect[sequence](ctx, conn, `select c.oid::regclass::text,
-			coalesce(pg_sequence_last_value(c.oid)::text || ', true', ''),
-			case when current_setting('server_version_num')::int < 180000 then c.oid::regclass::text
-				else format('pg_get_sequence_data(%s::oid)', c.oid) end
-		from pg_class c where c.relkind = 'S' and `+permanentSQL+` and `+readableSQL)
+	all, err := collect[sequence](ctx, conn, sequencesSQL)
 
 	states := Sequences{}
-	var unused []string // or restarted; only the relation has their next value
+	var queries []string
 	for _, s := range all {
 		states[s.Name] = s.State
 		if s.State == "" {
-			const state = "concat(last_value, ', ', is_called::text)"
-			unused = append(unused, "select "+session.Literal(s.Name)+", "+state+", '' from "+s.Source)
+			queries = append(queries, s.Query)
 		}
 	}
 
-	for batch := range slices.Chunk(unused, 50) {
+	for batch := range slices.Chunk(queries, 50) {
 		all, err = collect[sequence](ctx, conn, strings.Join(batch, " union all "))
 		if err != nil {
 			return nil, err
