@@ -30,6 +30,7 @@ var pubSubSection = section{
 			"port":           scalar("Its port, or one for each host"),
 			"sourceDatabase": text("Its database, if that has another name"),
 			"secret":         text("Secret with its username and password"),
+			"trustOwners":    boolean("Copy partitioned tables even if that runs their owners' code as the login"),
 		}), "Up to 10 subscriptions for logical replication, by name")),
 	},
 	check:  (*reader).checkPubSub,
@@ -90,6 +91,7 @@ func (r *reader) subscriptions(p *element) {
 			"port":           func(f *element) { s.Port, _ = r.scalar(f) },
 			"sourceDatabase": func(f *element) { databaseNames.read(r, f, &s.SourceDatabase) },
 			"secret":         func(f *element) { r.secretName(f, &s.Secret) },
+			"trustOwners":    func(f *element) { s.TrustOwners, _ = r.boolean(f) },
 		})
 
 		switch _, err := s.Addresses(); {
@@ -135,8 +137,8 @@ func (r *reader) checkPubSub() {
 	}
 }
 
-func subscriptionFields(s model.Subscription) map[string]string {
-	fields := map[string]string{
+func subscriptionFields(s model.Subscription) map[string]any {
+	fields := map[string]any{
 		"database":       s.Database,
 		"publication":    s.Publication,
 		"cluster":        s.Cluster,
@@ -144,14 +146,15 @@ func subscriptionFields(s model.Subscription) map[string]string {
 		"port":           s.Port,
 		"sourceDatabase": s.SourceDatabase,
 		"secret":         s.Secret,
+		"trustOwners":    s.TrustOwners,
 	}
-	maps.DeleteFunc(fields, func(_, value string) bool { return value == "" })
+	maps.DeleteFunc(fields, func(_ string, value any) bool { return value == "" || value == false })
 	return fields
 }
 
 func encodePubSub(e *encoder, c *model.Cluster) {
 	publications := map[string]map[string]any{}
-	subscriptions := map[string]map[string]string{}
+	subscriptions := map[string]map[string]any{}
 	for name, p := range c.Spec.Publications {
 		publications[name] = map[string]any{"database": p.Database, "tables": p.Tables}
 	}
@@ -168,7 +171,11 @@ func describePubSub(c *model.Cluster) (publications, subscriptions map[string]st
 	}
 	for name, s := range c.Spec.Subscriptions {
 		outside := strings.TrimSuffix(s.Host+":"+s.Port, ":") + "/" + s.SourceDatabase + " (" + s.Secret + ")"
-		put(&subscriptions, name, s.Publication+" of "+cmp.Or(s.Cluster, outside)+" into "+s.Database)
+		description := s.Publication + " of " + cmp.Or(s.Cluster, outside) + " into " + s.Database
+		if s.TrustOwners {
+			description += ", trusting the owners of its tables"
+		}
+		put(&subscriptions, name, description)
 	}
 	return publications, subscriptions
 }
@@ -192,6 +199,7 @@ func diffPubSub(d *differ, old, new *model.Cluster) {
 		allowed.Host = wanted.Host
 		allowed.Port = wanted.Port
 		allowed.Secret = wanted.Secret
+		allowed.TrustOwners = wanted.TrustOwners
 
 		switch {
 		case from == "":
@@ -199,7 +207,7 @@ func diffPubSub(d *differ, old, new *model.Cluster) {
 		case to == "":
 			return EffectDisconnect, "drops the subscription and its slot; the rows stay"
 		case allowed != wanted:
-			return EffectRefused, "only host, port and secret can change; use another name"
+			return EffectRefused, "only host, port, secret and trustOwners can change; use another name"
 		}
 		return EffectSQL, ""
 	})

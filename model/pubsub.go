@@ -28,6 +28,9 @@ type Subscription struct {
 	Port           string `json:"port,omitempty"` // one for all hosts or one for each; empty: 5432
 	SourceDatabase string `json:"sourceDatabase,omitempty"`
 	Secret         string `json:"secret,omitempty"` // has username and password, and optionally TLS settings
+
+	// TrustOwners accepts that the copy of a partitioned table runs its owner's code with the rights of the login.
+	TrustOwners bool `json:"trustOwners,omitempty"`
 }
 
 // Addresses returns those of an outside publisher. It fails with CodeInvalid if Host or Port is malformed, or if the

@@ -25,6 +25,10 @@ func TestProbeSchema(t *testing.T) {
 		// PostgreSQL refuses to defer a trigger in a change that it applies as the table's owner.
 		l.to.SQL("alter table triggered disable trigger on_commit; truncate "+strings.Join(l.declared, ", "), asOwner)
 		start := len(subscribed())
+		l.await("table public.parted needs consent", "code of clerk as "+reader, "subscriptions.sub.trustOwners")
+		pgtest.CheckProbes(t, published())
+
+		l.trustOwners = true
 		l.await(active)
 		l.from.SQL(pgtest.ProbeRows+"update planned set id = -id; delete from ruled; truncate triggered;"+pgtest.ProbeRows,
 			asOwner)
@@ -43,9 +47,21 @@ func TestProbeSchema(t *testing.T) {
 			t.Errorf("the subscriber has only run %q", places)
 		}
 
-		// PostgreSQL copies a partitioned table with a query; docs/SECURITY.md has this limit.
+		// The consent covers nothing else.
 		pgtest.CheckProbes(t, strings.ReplaceAll(published(), "PROBE partition as "+reader, ""))
 	})
+}
+
+func TestPartitionsWithoutCodeNeedNoConsent(t *testing.T) {
+	l := newLink(t, pgtest.Oldest(t))
+	l.both(`create role clerk; grant create on schema public to clerk; set role clerk;
+		create function fresh() returns int language sql as 'select 1';
+		create table sale (n int primary key default fresh() check (n > 0)) partition by range (n);
+		create table sale_1 partition of sale default`)
+	l.from.SQL("insert into sale values (1)")
+	l.declared = []string{"public.sale"}
+	l.await(active)
+	l.awaitSame("sale")
 }
 
 func TestSecondOwnerNeedsConsent(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/roles"
 	"github.com/pgctl/pgctl/postgres/session"
@@ -72,6 +73,8 @@ type Subscription struct {
 	Major    int // of the subscriber
 	From     Publisher
 	Existing *Existing // nil if it has yet to be created
+
+	TrustOwners bool // see model.Subscription
 }
 
 // target is a local table that is published or subscribed to.
@@ -162,7 +165,7 @@ func (s Subscription) Apply(ctx context.Context, conn *pgx.Conn) (sample Sample,
 	}
 
 	if change || slices.ContainsFunc(targets, func(t target) bool { return !t.Granted }) {
-		if err := s.authorize(ctx, conn, targets); err != nil {
+		if err := errors.Join(s.checkConsent(ctx, remote, targets), s.authorize(ctx, conn, targets)); err != nil {
 			return sample, nil, err
 		}
 	}
@@ -212,6 +215,37 @@ func (s Subscription) configure(ctx context.Context, conn *pgx.Conn) error {
 	redirect := alter + " connection " + session.Literal(s.From.conninfo())
 	_, err := run(ctx, conn, redirect, alter+" set (synchronous_commit = on)")
 	return err
+}
+
+// plannedCodeSQL finds those of the tables $1 that a publisher copies with a query, whose planning can run the code of
+// another role. It copies all others with COPY, which evaluates nothing. Before 13, only partitions are published.
+var plannedCodeSQL = `select nspname || '.' || root.relname, rolname
+	from pg_class root join pg_namespace n on n.oid = root.relnamespace, pg_partition_tree(root.oid) tree
+		join pg_class c on c.oid = tree.relid join pg_roles r on r.oid = c.relowner
+	where root.relkind = 'p' and nspname || '.' || root.relname = any ($1::text[])
+		and not rolsuper and rolname <> session_user
+		and ` + session.HasCodeSQL("array(select quote_ident(attname) from pg_attribute where attrelid = c.oid)") + `
+	order by 1, 2 limit 1`
+
+// checkConsent returns an error if the publisher would run an owner's code as the login to copy a new target.
+func (s Subscription) checkConsent(ctx context.Context, remote *pgx.Conn, targets []target) error {
+	var names []string
+	for _, t := range targets {
+		if !t.Subscribed {
+			names = append(names, t.Name)
+		}
+	}
+	if s.TrustOwners || len(names) == 0 {
+		return nil
+	}
+
+	found, err := records[struct{ Table, Owner string }](ctx, remote, plannedCodeSQL, names)
+	if err != nil || len(found) == 0 {
+		return err
+	}
+	return fmt.Errorf("table %s needs consent: to copy it, the publisher would run code of %s as %s; "+
+		"to accept that, set %s.%s.trustOwners", found[0].Table, found[0].Owner, s.From.Login.User,
+		model.SubscriptionsField, s.Name)
 }
 
 // mixedOwnersSQL lists the roles whose rights the role $1 has or would get with $2, if the code of one of them could

@@ -22,6 +22,7 @@ type link struct {
 	from, to         *pgtest.Server
 	fromConn, toConn *pgx.Conn
 	declared         []string // nil if the test creates the publication
+	trustOwners      bool
 	progress         Progress
 }
 
@@ -67,7 +68,7 @@ func (l *link) pass() (states string) {
 		states = fmt.Sprintln("publication:", err)
 	}
 
-	s := Subscription{Name: "sub", Major: l.to.Version.Major, From: Publisher{
+	s := Subscription{Name: "sub", Major: l.to.Version.Major, TrustOwners: l.trustOwners, From: Publisher{
 		Addresses: []model.Address{{Host: "127.0.0.1", Port: l.from.Port}},
 		Login:     source.Login{User: reader, SSLMode: "disable"},
 		Database:  "postgres", Publication: "feed", Slot: "pgctlsub_test", Declared: l.declared,

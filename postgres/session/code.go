@@ -24,7 +24,7 @@ func HasCodeSQL(columns string) string {
 			union select 0, concat(indexprs, indpred) from pg_index where indrelid = c.oid
 			union select 0, to_jsonb(s)->>'stxexprs' from pg_statistic_ext s where stxrelid = c.oid
 			union select 0, partexprs::text from pg_partitioned_table
-				where c.relispartition and partrelid in (select pg_partition_ancestors(c.oid))
+				where (c.relispartition or c.relkind = 'p') and partrelid in (select pg_partition_ancestors(c.oid))
 			union select 0, adbin::text from pg_attrdef join pg_attribute on (attrelid, attnum) = (adrelid, adnum)
 				where adrelid = c.oid and quote_ident(attname) <> all (` + columns + `)
 		union select within.* from parts, lateral (

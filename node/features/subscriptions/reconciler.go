@@ -232,7 +232,7 @@ func (r *reconciler) subscribe(
 	for _, name := range c.Spec.SubscriptionNames() {
 		declared := c.Spec.Subscriptions[name]
 		from, err := r.prepare(ctx, state, c, name)
-		s := pubsub.Subscription{Name: name, Major: r.pg.Version.Major, From: from}
+		s := pubsub.Subscription{Name: name, Major: r.pg.Version.Major, From: from, TrustOwners: declared.TrustOwners}
 		if at := slices.IndexFunc(existing, func(e pubsub.Existing) bool { return e.Name == name }); at >= 0 {
 			s.Existing = &existing[at]
 			if !isDeclared(c, existing[at]) {
