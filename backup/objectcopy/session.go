@@ -96,7 +96,7 @@ func (s side) analyze(ctx context.Context, selected func(name string) bool) {
 // digest returns the result of a query like compare.Table.DigestSQL; see [session.Privileged.Summarize].
 func (s side) digest(ctx context.Context, relation, query string) (d compare.Digest, err error) {
 	err = s.Atomically(ctx, func() (err error) {
-		d.Rows, d.Checksum, err = s.Summarize(ctx, relation, query)
+		d.Rows, d.Checksum, err = s.Summarize(ctx, query, relation)
 		return err
 	})
 	return d, err

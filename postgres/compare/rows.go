@@ -99,6 +99,16 @@ func (t Table) Count(ctx context.Context, conn *pgx.Conn) (d Digest, err error) 
 	return d, err
 }
 
+// CountsSQL returns a query for a Digest of some tables, whose checksum covers only the number of rows in each.
+func CountsSQL(tables []string) string {
+	counts := make([]string, len(tables))
+	for n, table := range tables {
+		counts[n] = fmt.Sprintf("select %d, count(*) from only %s", n, table)
+	}
+	return "select sum(count)::bigint, " + checksumSQL("row(n, count)::text") +
+		" from (" + strings.Join(counts, " union all ") + ") counts (n, count)"
+}
+
 // Difference describes two digests of t.
 func (t Table) Difference(database string, a, b Digest) model.Difference {
 	return model.Difference{

@@ -364,10 +364,8 @@ func (c *Cutover) complete(ctx context.Context) (notes []string, err error) {
 	for _, d := range c.databases {
 		group.Go(func() (err error) {
 			defer panics.ToError(&err)
-			for _, t := range d.tables {
-				if err := d.unlessAccepted(t.Name, d.reconcile(ctx, t)); err != nil {
-					return err
-				}
+			if err := d.reconcileAll(ctx); err != nil {
+				return err
 			}
 			return d.copyOtherData(ctx)
 		})
@@ -377,21 +375,53 @@ func (c *Cutover) complete(ctx context.Context) (notes []string, err error) {
 	return notes, err
 }
 
-// reconcile compares a table unless that has been done. A difference is an error if it is replicated, and is otherwise
-// repaired.
-func (d *databaseCutover) reconcile(ctx context.Context, t sharedTable) error {
-	read := t.Digest
-	switch {
-	case t.isCarried():
-	case d.accepts(t.Name):
-		return nil
-	case !d.verified[t.Name], d.options.Checksums:
-	case d.options.Counts:
-		read = t.Count
-	default:
+// countBatch is how many tables one query counts. Confining a query takes far longer than counting a small table.
+const countBatch = 50
+
+// reconcileAll compares the tables, unless that has been done or their differences are accepted.
+func (d *databaseCutover) reconcileAll(ctx context.Context) error {
+	var counted []sharedTable
+	for _, t := range d.tables {
+		switch {
+		case !t.isCarried() && d.accepts(t.Name):
+		case t.isCarried(), !d.verified[t.Name], d.options.Checksums:
+			if err := d.unlessAccepted(t.Name, d.reconcile(ctx, t, t.Digest)); err != nil {
+				return err
+			}
+		case d.options.Counts:
+			counted = append(counted, t)
+		}
+	}
+
+	for batch := range slices.Chunk(counted, countBatch) {
+		if err := d.reconcileCounts(ctx, batch); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (d *databaseCutover) reconcileCounts(ctx context.Context, tables []sharedTable) error {
+	var names []string
+	for _, t := range tables {
+		names = append(names, t.Name)
+	}
+	if d.haveSameCounts(ctx, names) {
 		return nil
 	}
 
+	for _, t := range tables {
+		if err := d.reconcile(ctx, t, t.Count); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// reconcile compares a table. A difference is an error if it is replicated, and is otherwise repaired.
+func (d *databaseCutover) reconcile(
+	ctx context.Context, t sharedTable, read func(context.Context, *pgx.Conn) (compare.Digest, error),
+) error {
 	want, have, err := both(ctx, d.pair, read)
 	if err != nil || have == want {
 		return err

@@ -130,7 +130,7 @@ func (l loader) checkEmpty(ctx context.Context, table string) error {
 	if err := l.run(ctx, "lock table "+table); err != nil {
 		return err
 	}
-	rows, _, err := l.privileged().Summarize(ctx, table, "select count(*), 0 from (table "+table+" limit 1) first")
+	rows, _, err := l.privileged().Summarize(ctx, "select count(*), 0 from (table "+table+" limit 1) first", table)
 	if err == nil && rows > 0 {
 		return refused("the subscriber has such a table with rows of its own")
 	}

@@ -264,6 +264,30 @@ func TestFingerprint(t *testing.T) {
 	}
 }
 
+func TestTablesAreCountedTogether(t *testing.T) {
+	l := newLink(t, pgtest.Oldest(t), "postgres", "create table a as select 1 n; create table b (n int)")
+	l.from.SQL("create table other (n int)", "--dbname=app")
+	l.copy(false)
+	servers, err := l.connect(t.Context())
+	l.must(err)
+	defer servers.close()
+	p, err := servers.openForJob(t.Context(), "app")
+	l.must(err)
+	defer p.close()
+
+	tables := []string{"public.a", "public.b"}
+	if !p.haveSameCounts(t.Context(), tables) {
+		t.Error("the counts of equal tables differ")
+	}
+	if p.haveSameCounts(t.Context(), append(tables, "public.other")) {
+		t.Error("one query has counted the tables of two owners")
+	}
+	l.to.as("app", "insert into b table a; truncate a")
+	if p.haveSameCounts(t.Context(), tables) {
+		t.Error("a row has moved to another table unnoticed")
+	}
+}
+
 func TestCutoverRefusals(t *testing.T) {
 	l := newLink(t, pgtest.Oldest(t), "app", plainSchema)
 	l.copy(false)

@@ -185,14 +185,24 @@ func (t sharedTable) isCarried() bool {
 
 // Digest is [compare.Table.Digest] with the rights of the table's owner.
 func (t sharedTable) Digest(ctx context.Context, conn *pgx.Conn) (d compare.Digest, err error) {
-	d.Rows, d.Checksum, err = session.Privileged{Conn: conn}.Summarize(ctx, t.Name, t.DigestSQL())
+	d.Rows, d.Checksum, err = session.Privileged{Conn: conn}.Summarize(ctx, t.DigestSQL(), t.Name)
 	return d, err
 }
 
 // Count is [compare.Table.Count] with the rights of the table's owner.
 func (t sharedTable) Count(ctx context.Context, conn *pgx.Conn) (d compare.Digest, err error) {
-	d.Rows, _, err = session.Privileged{Conn: conn}.Summarize(ctx, t.Name, "select count(*), 0 from only "+t.Name)
+	d.Rows, _, err = session.Privileged{Conn: conn}.Summarize(ctx, "select count(*), 0 from only "+t.Name, t.Name)
 	return d, err
+}
+
+// haveSameCounts reports whether one query on each side finds that each of some tables has the same number of rows.
+// After a failure it returns false, so that the caller goes through them one by one, and learns the reason.
+func (p pair) haveSameCounts(ctx context.Context, tables []string) bool {
+	from, to, err := both(ctx, p, func(ctx context.Context, conn *pgx.Conn) (d compare.Digest, err error) {
+		d.Rows, d.Checksum, err = session.Privileged{Conn: conn}.Summarize(ctx, compare.CountsSQL(tables), tables...)
+		return d, err
+	})
+	return err == nil && from == to
 }
 
 // sharedTables returns them smallest first. tables are those of From.

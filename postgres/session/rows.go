@@ -193,19 +193,33 @@ func (c Privileged) unflushed() string {
 	return "set local synchronous_commit = off;"
 }
 
-// Summarize returns the result of a query that reads one relation and has one row of two integers. The role of
-// [AuthorSQL] runs it, and sees all rows that the session does, whatever its own privileges and policies are. It takes
-// no lock that holds up writes. An open transaction must not be read-only.
-func (c Privileged) Summarize(ctx context.Context, relation, query string) (a, b int64, err error) {
+// ErrSeveralAuthors means that no single role can run a query of some relations.
+var ErrSeveralAuthors = errors.New("the relations have the code of several roles")
+
+// summaryAuthorSQL returns the role of AuthorSQL for the relations $1; whether all have that one; whether the session
+// is prepared for it; and whether it sees all rows without help.
+const summaryAuthorSQL = `select r.*, count(*) over () = 1,
+		` + hasConfinementSQL + ` and to_regclass('pg_temp.pgctl_result') is not null,
+		bool_and(relowner = r.oid and not relforcerowsecurity and has_table_privilege(r.oid, c.oid, 'select')
+			and has_schema_privilege(r.oid, relnamespace, 'usage'))
+	from unnest($1::text[]) relation, lateral (select oid, relowner, relnamespace, relforcerowsecurity from pg_class
+			where oid = relation::regclass offset 0) c,
+		lateral (select ` + roleSQL + ` from pg_roles where oid = ` + AuthorSQL + ` offset 0) r (oid)
+	group by 1, 2, 3, 4`
+
+// Summarize returns the result of a query that reads some relations and has one row of two integers. Their role of
+// [AuthorSQL] runs it, and sees all rows that the session does, whatever its own privileges and policies are. If they
+// have several, it returns ErrSeveralAuthors. It takes no lock that holds up writes. An open transaction must not be
+// read-only.
+func (c Privileged) Summarize(ctx context.Context, query string, relations ...string) (a, b int64, err error) {
 	var author Role
-	var prepared, seesAll bool
-	err = c.QueryRow(ctx, `select r.*, `+hasConfinementSQL+` and to_regclass('pg_temp.pgctl_result') is not null,
-			relowner = r.oid and not relforcerowsecurity and has_table_privilege(r.oid, c.oid, 'select')
-				and has_schema_privilege(r.oid, relnamespace, 'usage')
-		from pg_class c, lateral (select `+roleSQL+` from pg_roles where oid = `+AuthorSQL+` offset 0) r
-		where c.oid = $1::text::regclass`, relation).Scan(append(author.fields(), &prepared, &seesAll)...)
+	var single, prepared, seesAll bool
+	err = c.QueryRow(ctx, summaryAuthorSQL, relations).Scan(append(author.fields(), &single, &prepared, &seesAll)...)
 	if err != nil {
 		return 0, 0, err
+	}
+	if !single {
+		return 0, 0, ErrSeveralAuthors
 	}
 	if !author.Lesser {
 		err = c.QueryRow(ctx, query).Scan(&a, &b)
