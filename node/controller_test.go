@@ -83,6 +83,10 @@ func (s *fakeStore) Call(_ context.Context, _, method string, in, _ any) error {
 	return nil
 }
 
+func (s *fakeStore) CallIdempotent(ctx context.Context, address, method string, in, out any) error {
+	return s.Call(ctx, address, method, in, out)
+}
+
 func (s *fakeStore) RecordRetention(_ context.Context, _ string, revision uint64, by time.Duration) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

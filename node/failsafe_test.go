@@ -59,6 +59,10 @@ func (c *leaseCluster) Call(ctx context.Context, address, method string, in, out
 	return err
 }
 
+func (c *leaseCluster) CallIdempotent(ctx context.Context, address, method string, in, out any) error {
+	return c.Call(ctx, address, method, in, out)
+}
+
 func newLeaseCluster(t *testing.T, hosts ...string) *leaseCluster {
 	t.Helper()
 	c := &leaseCluster{agents: map[string]*agent{}, managers: map[string]*failsafeManager{}}

@@ -23,6 +23,10 @@ func (sourcePeers) Call(_ context.Context, _, _ string, _, out any) error {
 	return nil
 }
 
+func (p sourcePeers) CallIdempotent(ctx context.Context, address, method string, in, out any) error {
+	return p.Call(ctx, address, method, in, out)
+}
+
 // A rewind waits for a slot and says so. Meanwhile the instance stays available for an election.
 func TestQueuedRewindDoesNotDelayElection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

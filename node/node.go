@@ -140,6 +140,8 @@ type InstanceManager interface {
 // Peers makes RPCs to other daemons. In and out are encoded as JSON; out may be nil.
 type Peers interface {
 	Call(ctx context.Context, address, method string, in, out any) error
+	// CallIdempotent is for a method that may run twice. It survives a reboot of the peer since the last call.
+	CallIdempotent(ctx context.Context, address, method string, in, out any) error
 }
 
 // HeartbeatSender sends one heartbeat to all targets and returns its sequence number.

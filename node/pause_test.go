@@ -28,6 +28,10 @@ func (p busyPoolers) Call(ctx context.Context, _, method string, in, _ any) erro
 	}
 }
 
+func (p busyPoolers) CallIdempotent(ctx context.Context, address, method string, in, out any) error {
+	return p.Call(ctx, address, method, in, out)
+}
+
 // newPauseFixture returns a healthy cluster with one pooler and a pending switchover request, and a function that
 // runs a round without waiting for the pause.
 func newPauseFixture(t *testing.T) (i *fixture, poolers busyPoolers, round func() model.Leadership) {

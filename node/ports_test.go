@@ -124,6 +124,10 @@ func (p changedFirewall) Call(_ context.Context, _, method string, in, out any) 
 	return nil
 }
 
+func (p changedFirewall) CallIdempotent(ctx context.Context, address, method string, in, out any) error {
+	return p.Call(ctx, address, method, in, out)
+}
+
 func TestSwitchoverNeedsTheConfirmationOfItsTarget(t *testing.T) {
 	for _, c := range []struct {
 		to                model.Incarnation

@@ -198,6 +198,10 @@ func (s simulatedPeers) Call(_ context.Context, _, method string, in, out any) e
 	return nil
 }
 
+func (s simulatedPeers) CallIdempotent(ctx context.Context, address, method string, in, out any) error {
+	return s.Call(ctx, address, method, in, out)
+}
+
 const endOfWAL = 0x3000060
 
 // simulated is an idle instance that is always in the state that the store calls for.

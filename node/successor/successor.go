@@ -30,7 +30,7 @@ var errDeleted = errors.New("its directories have been deleted")
 
 // Peers makes RPCs to other daemons.
 type Peers interface {
-	Call(ctx context.Context, address, method string, in, out any) error
+	CallIdempotent(ctx context.Context, address, method string, in, out any) error
 }
 
 // Hosts looks up hosts in the store.
@@ -122,7 +122,7 @@ func ask(ctx context.Context, peers Peers, hosts Hosts, s Successor) error {
 	question := Question{Cluster: i.Cluster, Incarnation: i.Incarnation, NewVersion: s.NewVersion}
 	var answer Answer
 	var cause error
-	switch err := peers.Call(ctx, host.API, Method, question, &answer); {
+	switch err := peers.CallIdempotent(ctx, host.API, Method, question, &answer); {
 	case err != nil:
 		cause = fmt.Errorf("%w (%.300s)", ErrNoAnswer, model.Message(err))
 	case answer.Deleted:

@@ -15,7 +15,7 @@ type hosts string
 
 func (hosts) Host(name string) (model.Host, bool) { return model.Host{API: name}, true }
 
-func (h hosts) Call(_ context.Context, address, _ string, _, out any) error {
+func (h hosts) CallIdempotent(_ context.Context, address, _ string, _, out any) error {
 	switch answer := out.(*successor.Answer); h[address[1]-'0'] {
 	case 'u':
 		answer.Obstacle = "a library is missing"
