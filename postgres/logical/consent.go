@@ -32,16 +32,25 @@ const restrictedSQL = `select format('%s.%I', relnamespace::regnamespace, relnam
 			where not has_table_privilege(relowner, c.oid, privilege)))
 	order by 1`
 
+// tableScope is a condition for the tables c that may have got code. Examining one takes milliseconds.
+type tableScope string
+
+const (
+	allTables tableScope = "true"
+	// lockedTables has those to which the open transaction can have added an object.
+	lockedTables tableScope = "c.oid = any (array(select relation from pg_locks where pid = pg_backend_pid()))"
+)
+
 // codeSQL lists OwnersCode.Tables, without those of the session's own role unless $1. Defaults count, since the worker
 // evaluates that of a column which the publisher has dropped. So do relations that get no changes, since any code that
 // runs on the subscriber could add more.
-func codeSQL() string {
+func codeSQL(scope tableScope) string {
 	return `select distinct (with recursive lineage (id, depth) as (select c.oid, 0 union all
 				select inhparent, depth + 1 from lineage join pg_inherits on inhrelid = id
 				where inhseqno = 1 and (select relowner from pg_class where oid = inhparent) = c.relowner)
 			select (select format('%s.%I', relnamespace::regnamespace, relname) from pg_class where oid = id)
 			from lineage order by depth desc limit 1)
-		from pg_class c where case when relkind in ('r', 'p', 'm') and ` + userRelationSQL + `
+		from pg_class c where case when relkind in ('r', 'p', 'm') and ` + userRelationSQL + ` and ` + string(scope) + `
 			then case when (select not rolsuper and ($1 or rolname <> session_user) from pg_roles
 				where oid = ` + session.AuthorSQL + `) then ` + session.HasCodeSQL("'{}'::text[]") + ` end end
 		order by 1`
@@ -54,7 +63,7 @@ func ReadOwnersCode(ctx context.Context, c session.Privileged) (o OwnersCode, er
 	if err != nil {
 		return o, err
 	}
-	o.Tables, err = c.Column(ctx, codeSQL(), true)
+	o.Tables, err = c.Column(ctx, codeSQL(allTables), true)
 	return o, err
 }
 
@@ -99,8 +108,10 @@ func (l Link) unlessAccepted(needed []model.Difference) error {
 }
 
 // consents returns what the session's database needs as a subscriber, and whether that has restricted tables. raised
-// means that its subscription has stopped applying changes as the owners.
-func (c *client) consents(ctx context.Context, raised bool) (needed []model.Difference, restricted bool, err error) {
+// means that its subscription has stopped applying changes as the owners. Tables outside the scope have been admitted.
+func (c *client) consents(
+	ctx context.Context, raised bool, scope tableScope,
+) (needed []model.Difference, restricted bool, err error) {
 	o := OwnersCode{Database: c.database}
 	if c.major() >= appliesAsOwnerMajor {
 		o.Restricted, err = column(ctx, c, restrictedSQL+" limit 1")
@@ -108,9 +119,12 @@ func (c *client) consents(ctx context.Context, raised bool) (needed []model.Diff
 		if err != nil || (!restricted && !raised) {
 			return nil, false, err
 		}
+		if !raised { // so far, no table has needed consent
+			scope = allTables
+		}
 	}
 
-	o.Tables, err = column(ctx, c, codeSQL(), false)
+	o.Tables, err = column(ctx, c, codeSQL(scope), false)
 	if raised && !restricted {
 		return o.because("a table has kept this database from applying changes as the owners"), false, err
 	}
@@ -119,7 +133,7 @@ func (c *client) consents(ctx context.Context, raised bool) (needed []model.Diff
 
 // admit returns a *consentError if the subscription in To's database would run code without consent. Otherwise it
 // adapts that to restricted tables. It never takes that back, since a worker keeps its rights until it commits.
-func (l Link) admit(ctx context.Context, to *client) error {
+func (l Link) admit(ctx context.Context, to *client, scope tableScope) error {
 	name := l.slot(to.database)
 	var raised bool
 	if to.major() >= appliesAsOwnerMajor {
@@ -129,7 +143,7 @@ func (l Link) admit(ctx context.Context, to *client) error {
 		}
 	}
 
-	needed, restricted, err := to.consents(ctx, raised)
+	needed, restricted, err := to.consents(ctx, raised, scope)
 	if err != nil {
 		return err
 	}
@@ -151,7 +165,7 @@ func (r *replica) awaitedConsents() (all []model.Difference) {
 
 // consentsOfWayBack returns those that From lacks to become the subscriber.
 func (r *replica) consentsOfWayBack(ctx context.Context) ([]model.Difference, error) {
-	needed, _, err := r.from.consents(ctx, false)
+	needed, _, err := r.from.consents(ctx, false, allTables)
 	for n := range needed {
 		needed[n].Error = "on the way back, " + needed[n].Error
 	}

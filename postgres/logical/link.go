@@ -241,7 +241,7 @@ func (l Link) subscribe(ctx context.Context, c *client, enable bool) error {
 // enable starts the subscription of a database, or stops it if it lacks consent.
 func (l Link) enable(ctx context.Context, c *client, enabled bool) error {
 	alter := "alter subscription " + l.slot(c.database)
-	err := l.admit(ctx, c)
+	err := l.admit(ctx, c, allTables)
 	switch _, held := errors.AsType[*consentError](err); {
 	case held && enabled:
 		return errors.Join(err, c.wrap(c.exec(ctx, alter+" disable")))

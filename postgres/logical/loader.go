@@ -52,15 +52,12 @@ func (c *client) run(ctx context.Context, sql string) error {
 }
 
 // change calls do in a transaction. It takes that back if the apply worker could then run code without consent.
-func (l loader) change(ctx context.Context, e dump.Entry, do func() error) error {
-	if !l.subscribed && isPlain(l.wanted, e) { // it takes a single call of run
-		return do()
-	}
+func (l loader) change(ctx context.Context, e dump.Entry, scope tableScope, do func() error) error {
 	return l.privileged().Atomically(ctx, func() error {
 		if err := do(); err != nil || !l.subscribed || e.Is("COMMENT", "FK CONSTRAINT", "INDEX ATTACH") {
 			return err
 		}
-		return l.link.admit(ctx, l.client)
+		return l.link.admit(ctx, l.client, scope)
 	})
 }
 
@@ -79,17 +76,30 @@ func (l loader) create(ctx context.Context, e dump.Entry) error {
 		sql = "set local default_table_access_method = " + session.Literal(e.AccessMethod) + ";" + sql
 	}
 
-	err := l.change(ctx, e, func() error {
-		confined, err := l.runAsAuthor(ctx, l.wanted, e, sql, membership+e.SetOwner())
+	err := l.createWith(ctx, e, sql, membership+e.SetOwner())
+	if isRejection(err) && e.Is("EVENT TRIGGER") { // a managed service lets ordinary roles own them
+		return l.run(ctx, sql)
+	}
+	return err
+}
+
+// createWith runs sql to create e, and then rest with the rights of the session.
+func (l loader) createWith(ctx context.Context, e dump.Entry, sql, rest string) error {
+	if !l.subscribed && (isPlain(l.wanted, e) || plainTable.MatchString(e.Create)) {
+		return l.run(ctx, sql+"\n"+rest)
+	}
+
+	scope := lockedTables
+	if e.Is("CHECK CONSTRAINT") && l.wanted.RelationOf(e).Kind == "" { // of a domain, which any table may use
+		scope = allTables
+	}
+	return l.change(ctx, e, scope, func() error {
+		confined, err := l.runAsAuthor(ctx, l.wanted, e, sql, rest)
 		if err != nil || !confined {
 			return err
 		}
 		return l.resetPrivileges(ctx, e)
 	})
-	if isRejection(err) && e.Is("EVENT TRIGGER") { // a managed service lets ordinary roles own them
-		return l.run(ctx, sql)
-	}
-	return err
 }
 
 // alter runs the result of alterSQL.
@@ -101,7 +111,7 @@ func (l loader) alter(ctx context.Context, e dump.Entry, sql string) error {
 		return l.run(ctx, sql)
 	}
 
-	return l.change(ctx, e, func() error {
+	return l.change(ctx, e, allTables, func() error {
 		if err := l.run(ctx, e.SetOwner()); err != nil || sql == "" {
 			return err
 		}
@@ -177,6 +187,13 @@ var plainStatement = regexp.MustCompile(`^(` +
 	`CREATE (UNIQUE )?INDEX ` + identifier + ` ON ` + qualified + ` USING ` + identifier + ` ` + columnList +
 	`|ALTER TABLE ONLY ` + qualified + `\s+(ADD CONSTRAINT ` + identifier + ` (PRIMARY KEY|UNIQUE) ` + columnList +
 	`|ALTER COLUMN ` + identifier + ` SET DEFAULT "nextval"\('[^']*'::"regclass"\)));\s*$`)
+
+// plainColumn matches a line of CREATE TABLE without a default. pg_dump writes the names of standard types in lower
+// case, and all other keywords in upper case.
+const plainColumn = ` +` + identifier + ` ([a-z ]+(\(\d+(,\d+)?\))?[a-z ]*|` + identifier + `)(\[\])?( NOT NULL)?,?\n`
+
+// plainTable matches the creation of a table that has no expression. To alter such a table can still run code.
+var plainTable = regexp.MustCompile(`^CREATE TABLE ` + qualified + ` \(\n(` + plainColumn + `)*\);\s*$`)
 
 // isPlain reports whether e cannot call a function. Most entries are spared the cost of confinement that way.
 func isPlain(g dump.Graph, e dump.Entry) bool {

@@ -22,8 +22,9 @@ import (
 const (
 	// maxRow is the size in bytes of the largest row that a job copies.
 	maxRow = 1 << 30
-	// beginLoadSQL begins a transaction on To. A later mark makes it durable.
-	beginLoadSQL = "begin; set local synchronous_commit = off;"
+	// beginLoadSQL begins a transaction on To. A later mark makes it durable. To plan the search for an owner's code takes
+	// longer than to load a small table, so it is done once.
+	beginLoadSQL = "begin; set local synchronous_commit = off; set local plan_cache_mode = force_generic_plan;"
 	// beginSnapshotSQL begins a transaction for reading. It is not read-only, since confinement takes temporary tables.
 	beginSnapshotSQL = "begin isolation level repeatable read;"
 )

@@ -35,7 +35,7 @@ func HasCodeSQL(columns string) string {
 			union all select 0, conbin::text from pg_constraint where contypid = type and type <> 0
 			union all select 0, ':funcid ' || rngsubdiff::oid from pg_range where rngtypid = type and rngsubdiff::oid <> 0
 			union all select m[1]::oid, null from regexp_matches(tree, 'typ(?:e|e?[iI]d) (\d{5,})', 'g') m) within)
-		select from parts where tree ~ '\{(JSON|XML)'
+		select from parts where tree like '%{JSON%' or tree like '%{XML%'
 			or exists (select from regexp_matches(tree, ':(?:op)?funcid (\d+)', 'g') m
 				where (select ` + harmlessSQL + ` from pg_proc p where p.oid = m[1]::oid) is not true)))`
 }
