@@ -253,7 +253,7 @@ func TestIncompleteUndoAndDerivedRows(t *testing.T) {
 		t.Fatal(err)
 	}
 	out = mustRun(t, "clone", s.name, "masked", "--mask", mask, "--mask-user", "postgres")
-	wantOutput(t, out, "spec.clone.maskUser: postgres", "unpopulated: public.fragile")
+	wantOutput(t, out, "get the rights of postgres", "unpopulated: public.fragile")
 	waitForResult(t, s.superuser("masked"), leaks, "0")
 	waitForResult(t, s.superuser("masked"), "select count(*) from pg_stats where tablename = 'person'", "2")
 }

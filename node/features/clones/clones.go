@@ -40,11 +40,6 @@ func prepare(p *feature.Plan) (warnings []string, err error) {
 		return nil, model.Invalid("spec.clone.thin", "copies the present, so it excludes a target and a backup")
 	case wanted.Spec.Standby.Enabled() && (clone.Thin || clone.Mask != ""):
 		return nil, model.Invalid("spec.standby", "cannot be combined with spec.clone.thin or spec.clone.mask")
-	case clone.Mask == "" && clone.MaskUser != "":
-		return nil, model.Invalid("spec.clone.maskUser", "needs spec.clone.mask")
-	case current == nil && clone.Mask != "" && wanted.Spec.MaskUser() == "":
-		return nil, model.Invalid("spec.clone.maskUser", "is required, since the declared databases have no single owner").
-			WithHint("name a role here or with --mask-user; the code of the tables that the mask changes gets its rights")
 	case wanted.Spec.DeletionProtection && (clone.Expires != 0 || (clone.Thin && current == nil)):
 		return nil, model.Invalid(protection, "cannot be combined with spec.clone.expires or spec.clone.thin")
 	case current != nil && current.Spec.Clone.Expires == 0 && wanted.Spec.Clone.Expires != 0:
@@ -77,6 +72,24 @@ func prepare(p *feature.Plan) (warnings []string, err error) {
 
 	wanted.Status.Data.Origin.Host, err = chooseHost(candidates)
 	return nil, err
+}
+
+// checkMask returns CodeInvalid if a new clone has a mask but no role to run it, or the reverse. It warns of a role that
+// was chosen, since the owners of tables may gain its rights.
+func checkMask(p *feature.Plan) (warnings []string, err error) {
+	const field = "spec.clone.maskUser"
+	switch spec := &p.Wanted.Spec; {
+	case p.Current != nil:
+	case spec.Clone.Mask == "" && spec.Clone.MaskUser != "":
+		return nil, model.Invalid(field, "needs spec.clone.mask")
+	case spec.Clone.Mask != "" && spec.MaskUser() == "":
+		return nil, model.Invalid(field, "is required, since the declared databases have no single owner").
+			WithHint("name a role here or with --mask-user; the code of the tables that the mask changes gets its rights")
+	case spec.Clone.MaskUser != "":
+		warnings = append(warnings, "the triggers and other code of all tables that the mask touches get the rights of "+
+			spec.Clone.MaskUser+"; that role must exist in the copy")
+	}
+	return warnings, nil
 }
 
 // candidate is an instance of the source of a thin clone.

@@ -13,7 +13,7 @@ func New(env feature.Env, space func(pool string) (model.PoolSpace, error)) feat
 	return feature.Feature{
 		HostControllers:   []service.Controller{SpaceGuard(env.Config.Name, env.Store, space)},
 		LeaderControllers: []service.Controller{Expirer(env.Store)},
-		Planner:           feature.Planner{Prepare: []feature.Step{prepare}},
+		Planner:           feature.Planner{Prepare: []feature.Step{prepare, checkMask}},
 		Health:            []health.Rules{healthRules()},
 	}
 }

@@ -95,7 +95,8 @@ func checkMigration(h *health.Check) {
 		if first.Property == model.OwnersCode {
 			p.Message = "the " + string(m.Kind) + " waits for consent"
 			p.Reason = model.DescribeConsents([]model.Difference{first})
-			p.Hint = "remove the cause, or pass that to " + commandLines[m.Kind][api.MigrationRetry] + " " + c.Name
+			p.Hint = "remove the cause, or pass that to " + commandLines[m.Kind][api.MigrationRetry] + " " + c.Name +
+				"; " + cutoverCommand(c) + " --dry-run lists all that needs consent"
 		}
 		p.NeedsOperator = true
 	default:
