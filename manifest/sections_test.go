@@ -94,6 +94,7 @@ func fullCluster() *model.Cluster {
 		Clone: model.Clone{
 			Cluster: "origin", UID: "7512", Time: time.Date(2026, 12, 25, 14, 30, 0, 0, time.UTC), LSN: 1,
 			Backup: "20261225T010000Z", Timeline: 2, Thin: true, Salvage: true, Expires: time.Hour, Mask: "select 1;\n",
+			MaskUser: "app",
 			Instance: "origin-1",
 		},
 		DeletionProtection: true,
@@ -101,7 +102,7 @@ func fullCluster() *model.Cluster {
 		Publications: map[string]model.Publication{"orders": {Database: "shop", Tables: []string{"public.orders"}}},
 		Subscriptions: map[string]model.Subscription{
 			"prices": {Database: "shop", Publication: "prices", Host: "a", Port: "5433", SourceDatabase: "erp", Secret: "erp"},
-			"stock":  {Database: "shop", Publication: "stock", Cluster: "depot"},
+			"stock":  {Database: "shop", Publication: "stock", Cluster: "depot", TrustOwners: true},
 		},
 
 		Standby: model.Standby{Hosts: "a,b", Ports: "5433", Slot: "copy", Cluster: "origin", UID: "7512"},

@@ -3547,6 +3547,7 @@ components:
         thin: {type: boolean, description: 'share the blocks of a running instance, by reflink'}
         expires: {type: integer, description: 'in nanoseconds; the copy is deleted this long after its creation; 0: never'}
         mask: {type: string, description: a psql script that runs in the copy before it opens}
+        maskUser: {type: string, description: '`maskUser` is the role with whose rights `mask` runs; see ClusterSpec.MaskUser.'}
     CloneManifest:
       type: object
       description: CloneManifest is the response to a CloneRequest.
@@ -3573,6 +3574,7 @@ components:
         thin: {type: boolean}
         expires: {type: string}
         mask: {type: string}
+        maskUser: {type: string}
     Cluster:
       type: object
       description: Cluster is what a user has declared, in `spec`, and what pgctl has assigned and recorded, in `status`.
@@ -6217,6 +6219,7 @@ components:
         port: {type: string, description: 'one for all hosts or one for each; empty: 5432'}
         sourceDatabase: {type: string}
         secret: {type: string, description: 'has username and password, and optionally TLS settings'}
+        trustOwners: {type: boolean, description: '`trustOwners` accepts that the copy of a partitioned table runs its owner''s code with the rights of the login.'}
     Switchover:
       type: object
       description: Switchover is an operator-requested change of primary that is in progress. A new Raft leader restarts its timeout.
