@@ -165,6 +165,11 @@ func (c CompleteCutover) apply(t *tx) error {
 	next.Status.Migration = &m
 	next.Revision = t.index
 
+	// Its tracker waits for a rehearsal, but the cutover has compared the two sides too.
+	if op := lastOperation(t.txn, c.Cluster, model.OpCopy); op.Active() {
+		t.updateOperation(op, op.Succeed("the copy is complete, and has taken over"))
+	}
+
 	switch {
 	case m.Kind == model.MigrationUpgrade:
 		t.exchange(next, new(*t.followerOf(c.Cluster)))

@@ -105,6 +105,19 @@ func TestCutoverNeedsAnUnbrokenFence(t *testing.T) {
 	expect("shop-0")
 }
 
+func TestCutoverCompletesTheCopy(t *testing.T) {
+	m := newOnlineUpgrade(t)
+	if op := m.state().LastOperation("shop", model.OpCopy); !op.Active() {
+		t.Fatalf("the copy is %+v", op)
+	}
+
+	m.must(m.migrate(model.MigrationFenced))
+	m.migrate(model.MigrationEnding)
+	if op := m.state().LastOperation("shop", model.OpCopy); op.Phase != model.OpSucceeded {
+		t.Errorf("the copy is %+v", op)
+	}
+}
+
 func TestCutoverExchangesTheData(t *testing.T) {
 	m := newOnlineUpgrade(t)
 	m.must(declareOnline(18, "3MB"))
