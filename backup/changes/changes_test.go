@@ -247,6 +247,28 @@ func TestTrimmingKeepsDropsAndLargeChanges(t *testing.T) {
 	}
 }
 
+func TestOwnWorkIsNotListed(t *testing.T) {
+	s := startServer(t, pgtest.Versions(t)[0])
+	s.sql("create table earlier (); create table copied (); create table later ()")
+	j := s.backUp("backup")
+	s.sql("truncate earlier")
+	following := model.UnusedPeriod{After: model.RecoveryPoint{Time: time.Now()}}
+	s.sql("truncate copied")
+	following.Until = time.Now()
+	s.sql("truncate later")
+
+	const staging = StagingPrefix + "1"
+	s.sql("create database " + staging)
+	s.pg.SQL("drop schema public", "--dbname="+staging)
+	s.sql("drop database " + staging)
+
+	j.Unused = []model.UnusedPeriod{following}
+	want := []string{"truncate postgres public.earlier", "truncate postgres public.later"}
+	if got := s.list(j); !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 func TestChangeIsFoundByID(t *testing.T) {
 	s := startServer(t, pgtest.Versions(t)[0])
 	s.sql("create table a (); create table b (); create table c ();")

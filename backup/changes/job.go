@@ -33,6 +33,8 @@ import (
 const (
 	// MaxListed is the most changes in a result.
 	MaxListed = 500
+	// StagingPrefix begins the name of a database while a restore fills it.
+	StagingPrefix = "pgctl_restoring_"
 	// maxCached is the most changes that are kept for the WAL after one backup.
 	maxCached = 20_000
 	// workTime is when a job returns what it has, so that its caller can show progress or lose interest.
@@ -77,6 +79,8 @@ type Request struct {
 	Path       string             `json:"path"`       // the cluster's directory in the repository
 	Backups    []model.BaseBackup `json:"backups"`    // the usable ones, oldest first
 	CacheDir   string             `json:"cacheDir"`
+	// Unused has the times at which the data was not the cluster's, such as while an import filled it.
+	Unused []model.UnusedPeriod `json:"unused,omitempty"`
 
 	// A cluster with two repositories takes a job for each.
 	Until    model.LSN `json:"until,omitempty"`    // later changes are listed by the other job
@@ -86,6 +90,12 @@ type Request struct {
 	WALDir  string                `json:"walDir,omitempty"`
 	History model.TimelineHistory `json:"history,omitempty"` // see archive.LatestHistory
 	Flushed model.LSN             `json:"flushed,omitempty"`
+}
+
+// isOwnWork reports whether pgctl has made a change, to data that no client could use at the time.
+func (r Request) isOwnWork(c api.DataChange) bool {
+	wasUnused := slices.ContainsFunc(r.Unused, func(p model.UnusedPeriod) bool { return p.Contains(c.Time) })
+	return wasUnused || strings.HasPrefix(c.Database, StagingPrefix)
 }
 
 // Command returns the arguments with which pgctl serves Run as a child job.
@@ -134,7 +144,7 @@ func (j *job) collect(ctx context.Context) api.DataChanges {
 		}
 
 		for _, c := range slices.Backward(p.Changes) {
-			if id, _ := model.ParseChangeID(c.ID); id.LSN < until && j.matches(c) {
+			if id, _ := model.ParseChangeID(c.ID); id.LSN < until && j.matches(c) && !j.isOwnWork(c) {
 				result.Changes = append(result.Changes, c)
 			}
 		}

@@ -174,6 +174,10 @@ func TestOnlineUpgrade(t *testing.T) {
 	if n := u.w.Report().Unknown - failed; n > 0 {
 		t.Errorf("%d transactions through the pooler have failed: %v", n, u.w.Failure())
 	}
+	u.exec(u.direct, "truncate late")
+	if listed := getJSON[api.DataChanges](t, "undo", u.name).Changes; len(listed) != 1 {
+		t.Errorf("want only the user's truncation, and none of pgctl's copies: %s", toJSON(listed))
+	}
 	u.commitUpTo(130)
 	u.discard()
 	checkNoDataLoss(t, u.w)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/backup/changes"
 	"github.com/pgctl/pgctl/backup/objectcopy"
 	"github.com/pgctl/pgctl/backup/restore"
 	"github.com/pgctl/pgctl/internal/clock"
@@ -151,7 +152,7 @@ func objectAssignedTo(instance string, all []model.Operation) model.Operation {
 	return model.Operation{}
 }
 
-func stagingName(op model.Operation) string { return "pgctl_restoring_" + op.Object.Origin.ID }
+func stagingName(op model.Operation) string { return changes.StagingPrefix + op.Object.Origin.ID }
 
 func (a *Agent) reconcileObjects(ctx context.Context, key service.Key) (time.Duration, error) {
 	state := a.Store.State()

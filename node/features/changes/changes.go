@@ -234,6 +234,7 @@ func readBoth(
 	out.Changes = []api.DataChange{}
 	for _, r := range c.Repositories() {
 		job.AccessFile = pg.RepositoryFile(r.Name)
+		job.Unused = unusedPeriods(c, r)
 		job.Backups = slices.DeleteFunc(slices.Clone(r.State.Backups), func(b model.BaseBackup) bool {
 			return b.Verdict().Bad() || b.Detached || (hasRead && b.End >= job.Until)
 		})
@@ -275,6 +276,14 @@ func readBoth(
 			unread.Name, out.Begins.UTC().Format(time.RFC3339), reason))
 	}
 	return out, nil
+}
+
+// unusedPeriods includes the one that a subscriber is in.
+func unusedPeriods(c *model.Cluster, r model.ClusterRepository) []model.UnusedPeriod {
+	if c.IsSubscriber() {
+		return c.BackupsAfterCutover(r, time.Now().AddDate(1, 0, 0)).Unused
+	}
+	return r.State.Unused
 }
 
 // joinOlder continues a list with the one of the time before it.
