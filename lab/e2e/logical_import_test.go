@@ -47,14 +47,15 @@ func TestLogicalImport(t *testing.T) {
 
 	execAt(t, app, "alter table keyless add m int")
 	execAt(t, app, "update keyless set m = nextval('ticket')", "update cache set n = 2", "select lo_put(4711, 1, 'b')")
-	wantOutput(t, mustFail(t, "", "migration", "cutover", name, "--yes"), "nothing is lost")
+	wantOutput(t, mustFail(t, "", "migration", "cutover", name, "--yes"), "role app: it has no password")
+	wantOutput(t, mustFail(t, "", "migration", "cutover", name, "--accept=app", "--yes"), "nothing is lost")
 	waitForWrites(t, w)
 	if report := w.Stop(); report.Unknown > 0 {
 		t.Errorf("writes to the source have failed: %v", w.Failure())
 	}
 
 	awaitReady(t, name, "migration", "cutover")
-	mustRun(t, "migration", "cutover", name, "--checksums", "--yes")
+	mustRun(t, "migration", "cutover", name, "--accept=app", "--checksums", "--yes")
 	wantOutput(t, mustRun(t, "cluster", "compare", superuserAt(old.address()), name, "--database=app"), "are the same")
 	waitForResult(t, closed, "select m + cache.n + nextval('ticket') from keyless, cache", "5")
 	waitForResult(t, closed, "encode(lo_get(4711), 'escape')", "ab")

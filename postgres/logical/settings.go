@@ -35,6 +35,9 @@ func (l Link) compareSettings(ctx context.Context, servers pair) ([]model.Differ
 	}
 
 	all := from.Differences(to, func(s compare.Setting) bool {
+		if s.Name == cronWorkers && !l.Mirror { // it may have to differ; see cronHazard
+			return false
+		}
 		return (s.Class == compare.Behavior && !s.BelongsTo(l.SkipExtensions)) ||
 			(l.Mirror && from.ByName[s.Name].AlterSystem)
 	})

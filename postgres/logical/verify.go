@@ -23,6 +23,14 @@ func (l Link) verifyShared(ctx context.Context, servers pair) (report Report, er
 		}
 	}
 
+	if l.isImport() {
+		hazards, err := servers.find(ctx, serverHazards...)
+		if err != nil {
+			return report, err
+		}
+		report.Differences = append(report.Differences, hazards...)
+	}
+
 	first, err := l.compareShared(ctx, servers)
 	if len(first) == 0 {
 		return report, err
@@ -98,6 +106,9 @@ func (r *replica) compareCatalogs(ctx context.Context) (report Report, err error
 func (r *replica) findHazards(ctx context.Context) (report Report, err error) {
 	err = note(ctx, r.from, &report.Notes, "a cutover is refused until these prepared transactions have ended: %s",
 		"select gid from pg_prepared_xacts where database = current_database() and prepared < now() - interval '10s'")
+	if err == nil && r.isImport() {
+		report.Differences, err = r.findCronHazard(ctx)
+	}
 	if err != nil || r.from.major() >= pubsub.GeneratedIdentityMajor || r.to.major() < pubsub.GeneratedIdentityMajor {
 		return report, err
 	}

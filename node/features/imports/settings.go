@@ -64,7 +64,8 @@ func (f *findings) carrySettings(source compare.Settings, to destination) map[st
 		f.warn("these parameters for tuning and logging are not copied: %s", strings.Join(tuning, ", "))
 	}
 	if cron := source.ByName["cron.use_background_workers"]; cron.Value == "off" && !cron.BelongsTo(lostLibraries) {
-		f.warn("the jobs of pg_cron log in without a password, which fails by default; set %s to on", cron.Name)
+		f.warn("the jobs of pg_cron log in without a password, which fails by default; set %s to on, "+
+			"or the cutover will wait", cron.Name)
 	}
 	return parameters
 }
