@@ -30,7 +30,7 @@ var pubSubSection = section{
 			"port":           scalar("Its port, or one for each host"),
 			"sourceDatabase": text("Its database, if that has another name"),
 			"secret":         text("Secret with its username and password"),
-			"trustOwners":    boolean("Copy partitioned tables even if that runs their owners' code as the login"),
+			"trustOwners":    boolean("Copy and compare tables even if that runs their owners' code as the login"),
 		}), "Up to 10 subscriptions for logical replication, by name")),
 	},
 	check:  (*reader).checkPubSub,

@@ -29,7 +29,7 @@ type Subscription struct {
 	SourceDatabase string `json:"sourceDatabase,omitempty"`
 	Secret         string `json:"secret,omitempty"` // has username and password, and optionally TLS settings
 
-	// TrustOwners accepts that the copy of a partitioned table runs its owner's code with the rights of the login.
+	// TrustOwners accepts that a query that copies or compares a table runs its owner's code as the login.
 	TrustOwners bool `json:"trustOwners,omitempty"`
 }
 
@@ -105,7 +105,7 @@ type PubSubReport struct {
 	Kind   PubSubKind  `json:"kind"`
 	Name   string      `json:"name"`
 	State  PubSubState `json:"state"`
-	Reason string      `json:"reason,omitempty"` // why it is not active
+	Reason string      `json:"reason,omitempty"` // why it is not active, or else which tables are not compared
 	// Lag is the publisher's WAL that a subscription has yet to confirm. It is also omitted while it is unknown.
 	Lag int64 `json:"lagBytes,omitempty"`
 }

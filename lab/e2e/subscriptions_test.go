@@ -249,3 +249,24 @@ func TestSubscriptionCarriesChildren(t *testing.T) {
 	waitForResult(t, to, countNumbers, "102 up to 102")
 	sink.awaitStatus("healthy", "subscription sub: active")
 }
+
+func TestSubscriptionReportsDrift(t *testing.T) {
+	rareCase(t, "logical")
+
+	const tables = `create table sale (n int primary key, price %s) partition by range (n);
+		create table sale_1 partition of sale for values from (0) to (100);`
+	p := newPublisher(t, 15, 1)
+	sink := newSink(t, 15, 1)
+	from := dsn(t, p.name)
+	to := dsn(t, sink.name)
+	p.exec(from, fmt.Sprintf(tables, "numeric")+"insert into sale values (1)")
+	p.exec(to, fmt.Sprintf(tables, "numeric(9, 2)"))
+	p.declare(publishing("sale"))
+	sink.declare(subscribeToFeed)
+	sink.awaitStatus("healthy", "subscription sub: active", "another type for column price")
+
+	p.exec(from, "truncate sale_1; insert into sale values (2)")
+	sink.awaitStatus("degraded", "rows differ", "partition public.sale_1")
+	p.exec(to, "delete from sale where n = 1")
+	sink.awaitStatus("healthy", "subscription sub: active")
+}

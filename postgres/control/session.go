@@ -33,6 +33,13 @@ func (h *Handle) OpenBackend(ctx context.Context, name, database string, extra s
 	return h.openProfile(ctx, database, session.Agent(name, h.Version.Major).With(extra))
 }
 
+// OpenForRows is like OpenBackend, and admits any number of rows from COPY, each of at most maxRow bytes.
+func (h *Handle) OpenForRows(
+	ctx context.Context, name, database string, extra session.Settings, maxRow int,
+) (*pgx.Conn, error) {
+	return h.openProfile(ctx, database, session.Agent(name, h.Version.Major).With(extra).ForRows(maxRow))
+}
+
 // openProfile connects over the Unix socket and verifies that it reached this instance's data directory.
 func (h *Handle) openProfile(ctx context.Context, database string, profile session.Profile) (*pgx.Conn, error) {
 	conn, err := h.dial(ctx, database, profile)

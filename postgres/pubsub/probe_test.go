@@ -34,6 +34,14 @@ func TestProbeSchema(t *testing.T) {
 			asOwner)
 		l.awaitSame("ruled")
 
+		calls := func() int { return strings.Count(published()+subscribed(), "PROBE") }
+		before := calls()
+		l.trustOwners = false
+		l.awaitFindings("", "")
+		if len(l.comparison.verdicts) != len(l.declared) || calls() != before {
+			t.Errorf("the comparison has made %d calls for %v", calls()-before, l.comparison.verdicts)
+		}
+
 		log := subscribed()[start:]
 		if version.Major < switchesUserMajor {
 			const rights = "select rolsuper, roleid::regrole from pg_roles r join pg_auth_members on member = r.oid " +

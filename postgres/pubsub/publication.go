@@ -1,6 +1,7 @@
 // Package pubsub maintains declared publications and subscriptions with SQL. It changes only what it has created:
 // publications that have its comment, and subscriptions that config.ApplyRole owns. Local sessions must come from
-// control.Handle.Connect. They never read a user's table, since planning that can run the functions of its owner.
+// control.Handle.Connect. They never query a user's table, since planning that can run the functions of its owner. A
+// [Comparison] reads it with COPY.
 //
 // A statement that fails is reported with the error of pgx, and the call can be repeated in a new session.
 package pubsub
@@ -81,6 +82,16 @@ const tablesSQL = `
 	where relkind in ('r', 'p', 'f') and relpersistence <> 't' and c.oid >= 16384
 		and c.oid in (table wanted union table published) order by 1, 2`
 
+// partitionGrantsSQL returns the statements that let a Comparison read the partitions of the publication $1 with COPY.
+const partitionGrantsSQL = `
+	select format('grant usage on schema %s to ` + reader + `; grant select on %s to ` + reader + `',
+		leaf.relnamespace::regnamespace, leaf.oid::regclass)
+	from pg_publication p join pg_publication_rel on prpubid = p.oid join pg_class c on c.oid = prrelid,
+		unnest(array(` + partitionsSQL + `)) part (id) join pg_class leaf on leaf.oid = part.id
+	where pubname = $1 and c.relkind = 'p' and leaf.relkind = 'r'
+		and not (has_table_privilege('` + reader + `', leaf.oid, 'select')
+			and has_schema_privilege('` + reader + `', leaf.relnamespace, 'usage'))`
+
 // planPublication returns the statements that give a publication its tables, and what stands in the way of the rest.
 func planPublication(name string, p model.Publication, tables []table) (statements []string, problems error) {
 	for _, wanted := range p.Tables {
@@ -126,11 +137,15 @@ func planPublication(name string, p model.Publication, tables []table) (statemen
 func Publish(ctx context.Context, conn *pgx.Conn, name string, p model.Publication) ([]string, error) {
 	var own []bool
 	var tables []table
+	var grants []string
 	err := pgx.BeginFunc(ctx, conn, func(pgx.Tx) (err error) { // each transaction counts as one of the application's
 		own, err = column[bool](ctx, conn,
 			"select (oid, pubname) in ("+ownPublications+") from pg_publication where pubname = $1", name)
 		if err == nil {
 			tables, err = records[table](ctx, conn, tablesSQL, name, p.Tables, GeneratedIdentityMajor)
+		}
+		if err == nil {
+			grants, err = column[string](ctx, conn, partitionGrantsSQL, name)
 		}
 		return err
 	})
@@ -148,7 +163,7 @@ func Publish(ctx context.Context, conn *pgx.Conn, name string, p model.Publicati
 			"comment on publication "+session.Quote(name)+" is "+marker)
 	}
 
-	done, err := run(ctx, conn, statements...)
+	done, err := run(ctx, conn, append(statements, grants...)...)
 	return done, errors.Join(err, problems)
 }
 
@@ -168,7 +183,8 @@ func Unpublish(ctx context.Context, conn *pgx.Conn, keep []string) ([]string, er
 		union all
 		select format('revoke select on %s from `+reader+`', c.oid::regclass) from pg_class c, aclexplode(relacl) a
 		where grantee = to_regrole('`+reader+`') and grantor = relowner and privilege_type = 'SELECT' and c.oid not in (
-			select prrelid from pg_publication_rel join own on own.oid = prpubid where pubname = any ($1::text[]))`,
+			select unnest(array(`+partitionsSQL+`)) from pg_publication_rel join own on own.oid = prpubid
+				join pg_class c on c.oid = prrelid where pubname = any ($1::text[]))`,
 		append([]string{}, keep...))
 	if err != nil {
 		return nil, err

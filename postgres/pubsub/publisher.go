@@ -67,9 +67,15 @@ const upstreamSQL = `select current_setting('server_version_num')::int / 10000,
 
 // open finds the primary. The caller must close the session.
 func (p Publisher) open(ctx context.Context) (*pgx.Conn, upstream, error) {
+	return p.openWith(ctx, p.Login.Connect)
+}
+
+func (p Publisher) openWith(
+	ctx context.Context, connect func(ctx context.Context, a model.Address, database string) (*pgx.Conn, error),
+) (*pgx.Conn, upstream, error) {
 	failures := errors.New("cannot reach the publisher's primary")
 	for _, a := range p.Addresses {
-		conn, err := p.Login.Connect(ctx, a, p.Database)
+		conn, err := connect(ctx, a, p.Database)
 		if err == nil {
 			var found []upstream
 			found, err = records[upstream](ctx, conn, upstreamSQL, p.Publication, p.Slot)

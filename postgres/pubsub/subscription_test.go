@@ -24,6 +24,7 @@ type link struct {
 	declared         []string // nil if the test creates the publication
 	trustOwners      bool
 	progress         Progress
+	comparison       Comparison
 }
 
 func newLink(t *testing.T, version model.PostgresVersion, settings ...string) *link {
@@ -60,6 +61,14 @@ func (l *link) both(sql string) {
 	l.to.SQL(sql)
 }
 
+func (l *link) subscription() Subscription {
+	return Subscription{Name: "sub", Major: l.to.Version.Major, TrustOwners: l.trustOwners, From: Publisher{
+		Addresses: []model.Address{{Host: "127.0.0.1", Port: l.from.Port}},
+		Login:     source.Login{User: reader, SSLMode: "disable"},
+		Database:  "postgres", Publication: "feed", Slot: "pgctlsub_test", Declared: l.declared,
+	}}
+}
+
 // pass reconciles both sides, and describes their states.
 func (l *link) pass() (states string) {
 	ctx := l.Context()
@@ -68,11 +77,7 @@ func (l *link) pass() (states string) {
 		states = fmt.Sprintln("publication:", err)
 	}
 
-	s := Subscription{Name: "sub", Major: l.to.Version.Major, TrustOwners: l.trustOwners, From: Publisher{
-		Addresses: []model.Address{{Host: "127.0.0.1", Port: l.from.Port}},
-		Login:     source.Login{User: reader, SSLMode: "disable"},
-		Database:  "postgres", Publication: "feed", Slot: "pgctlsub_test", Declared: l.declared,
-	}}
+	s := l.subscription()
 	if existing, _ := List(ctx, l.toConn); len(existing) > 0 {
 		s.Existing = &existing[0]
 	}

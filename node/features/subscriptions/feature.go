@@ -18,7 +18,7 @@ func New(env feature.Env) feature.Feature {
 	}
 
 	return feature.Feature{
-		Reconcilers:  []instance.BackgroundReconciler{agent.Reconciler()},
+		Reconcilers:  []instance.BackgroundReconciler{agent.Reconciler(), agent.Comparer()},
 		Details:      []feature.DetailsFunc{agent.addDetails},
 		ConfigInputs: []feature.ChangedFunc{agent.Changed},
 		Planner:      feature.Planner{Prepare: []feature.Step{CheckSpec}},

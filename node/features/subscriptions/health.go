@@ -17,6 +17,8 @@ var (
 		"A declared publication is not active.")
 	codeSubscriptionInactive = problems.Declare("subscription-inactive",
 		"A declared subscription is not active.")
+	codeSubscriptionUncompared = problems.Declare("subscription-uncompared",
+		"Some rows of a declared subscription cannot be compared with the publisher's.")
 )
 
 func healthRules() health.Rules {
@@ -60,6 +62,7 @@ func describePubSub(h *health.Check) (all []model.PubSubReport) {
 func checkPubSub(h *health.Check) {
 	for _, r := range describePubSub(h) {
 		if r.State == model.PubSubActive {
+			checkCompared(h, r)
 			continue
 		}
 
@@ -76,4 +79,18 @@ func checkPubSub(h *health.Check) {
 			Hint:    "see pgctl logs " + h.Cluster.Name + " and pgctl explain guides/cdc",
 		})
 	}
+}
+
+func checkCompared(h *health.Check, r model.PubSubReport) {
+	if r.Reason == "" {
+		return
+	}
+	h.Add(api.Problem{
+		Code:    codeSubscriptionUncompared,
+		Concern: api.ConcernOther,
+		Level:   api.LevelWarning,
+		Message: fmt.Sprintf("subscription %s is not fully compared with its publisher", r.Name),
+		Reason:  r.Reason,
+		Hint:    "see pgctl explain guides/cdc",
+	})
 }

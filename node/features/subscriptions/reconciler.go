@@ -41,16 +41,18 @@ type reconciler struct {
 	self model.Instance
 	pg   *control.Handle
 
-	cleaned  version                     // of which nothing undeclared is left
-	urgent   bool                        // the current pass has found something that needs another soon
-	progress map[string]*pubsub.Progress // by subscription
-	orphans  map[string]time.Duration    // by slot: since when
+	cleaned version                  // of which nothing undeclared is left
+	urgent  bool                     // the current pass has found something that needs another soon
+	active  []assignment             // that the current pass has found
+	watches map[string]*watch        // by subscription
+	orphans map[string]time.Duration // by slot: since when
 }
 
 // Reconcile puts the trouble of a declared object into its report, so that it slows down no other. A standby only keeps
 // the credentials ready. If nothing is declared, it runs SQL once for each version.
 func (r *reconciler) Reconcile(ctx context.Context, task node.Task) error {
 	r.urgent = false
+	r.active = nil
 	err := r.pass(ctx, task)
 	if err == nil && r.urgent {
 		return instance.ErrUnsettled
@@ -67,7 +69,7 @@ func (r *reconciler) pass(ctx context.Context, task node.Task) error {
 	current := version{c.Revision, l.Epoch, state.RevertedAt() != 0}
 	if !exists || c.Deleted != nil || l.Phase != model.Steady || observed.Primary != primary || !observed.Open {
 		r.reports.Delete(r.self.Incarnation)
-		r.progress = nil
+		r.watches = nil
 		return nil
 	}
 
@@ -125,7 +127,7 @@ func (r *reconciler) pass(ctx context.Context, task node.Task) error {
 
 // store makes reports the outcome of the current pass.
 func (r *reconciler) store(reports []model.PubSubReport) {
-	r.reports.Store(r.self.Incarnation, datedReports{reports, clock.SinceBoot()})
+	r.reports.Store(r.self.Incarnation, datedReports{reports, r.active, clock.SinceBoot()})
 	if len(reports) == 0 {
 		r.reports.Delete(r.self.Incarnation)
 	}
@@ -165,9 +167,13 @@ func report(kind model.PubSubKind, name string, err error) model.PubSubReport {
 	if err == nil {
 		return model.PubSubReport{Kind: kind, Name: name, State: model.PubSubActive}
 	}
-	reason := untrusted.Line(strings.ReplaceAll(fmt.Sprintf("%.300s", err), "\n", "; "))
-	reason = strings.ToValidUTF8(reason[:min(len(reason), 300)], "") // it must fit in a heartbeat
-	return model.PubSubReport{Kind: kind, Name: name, State: model.PubSubFailing, Reason: reason}
+	return model.PubSubReport{Kind: kind, Name: name, State: model.PubSubFailing, Reason: shorten(err.Error())}
+}
+
+// shorten makes a reason fit in a heartbeat.
+func shorten(reason string) string {
+	reason = untrusted.Line(strings.ReplaceAll(fmt.Sprintf("%.300s", reason), "\n", "; "))
+	return strings.ToValidUTF8(reason[:min(len(reason), 300)], "")
 }
 
 func (r *reconciler) publish(ctx context.Context, c *model.Cluster) (reports []model.PubSubReport) {
@@ -227,8 +233,8 @@ func (r *reconciler) prune(c *model.Cluster, existing []pubsub.Existing) error {
 func (r *reconciler) subscribe(
 	ctx context.Context, state *raftstore.State, c *model.Cluster, existing []pubsub.Existing,
 ) (reports []model.PubSubReport) {
-	earlier := r.progress
-	r.progress = map[string]*pubsub.Progress{}
+	earlier := r.watches
+	r.watches = map[string]*watch{}
 	for _, name := range c.Spec.SubscriptionNames() {
 		declared := c.Spec.Subscriptions[name]
 		from, err := r.prepare(ctx, state, c, name)
@@ -256,14 +262,20 @@ func (r *reconciler) subscribe(
 			err = fmt.Errorf("it may have missed changes: %s; %s", gap, pubsub.Resynchronize)
 		}
 
-		r.progress[name] = earlier[name]
-		if earlier[name] == nil {
-			r.progress[name] = &pubsub.Progress{}
+		w := earlier[name]
+		if w == nil || s.Existing == nil {
+			w = &watch{}
 		}
+		r.watches[name] = w
+
 		result := report(model.KindSubscription, name, err)
 		result.Lag = sample.Lag
 		if err == nil {
-			result.State, result.Reason = r.progress[name].Update(sample, clock.SinceBoot())
+			result.State, result.Reason = w.progress.Update(sample, clock.SinceBoot())
+		}
+		if result.State == model.PubSubActive && s.Existing != nil {
+			r.active = append(r.active, assignment{s, &w.comparison})
+			result = withFindings(result, w.comparison.Findings())
 		}
 		reports = append(reports, result)
 	}

@@ -35,17 +35,22 @@ type Agent struct {
 }
 
 type datedReports struct {
-	all []model.PubSubReport
-	at  time.Duration
+	all    []model.PubSubReport
+	active []assignment
+	at     time.Duration
 }
 
 // Reports returns the outcome of a primary's last pass. It does not block.
 func (a *Agent) Reports(i model.Incarnation) []model.PubSubReport {
+	return a.lastPass(i).all
+}
+
+func (a *Agent) lastPass(i model.Incarnation) datedReports {
 	stored, _ := a.reports.Load(i)
 	if r, ok := stored.(datedReports); ok && clock.SinceBoot()-r.at < reportLifetime {
-		return r.all
+		return r
 	}
-	return nil
+	return datedReports{}
 }
 
 // Reconciler returns the reconciler of an instance.
