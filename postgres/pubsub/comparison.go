@@ -22,6 +22,8 @@ const (
 	tableRestFactor = 4 * restFactor
 	// maxAge is when a table is compared again that seems unchanged. Statistics do not show damage.
 	maxAge = 24 * time.Hour
+	// retryDelay is the further rest of a table whose check had no result.
+	retryDelay = time.Minute
 
 	runTime     = 20 * time.Second       // after which a run begins no further step
 	pause       = 200 * time.Millisecond // at least, between readings; together they outlast an asynchronous commit
@@ -136,8 +138,8 @@ func (c *Comparison) schedule(tables map[string]pairing) (due []pairing) {
 		v := c.verdicts[name]
 		switch {
 		case slices.ContainsFunc(c.checks, func(k *check) bool { return k.name == name }):
-		case p.obstacle != "":
-			c.verdicts[name] = verdict{differs: v.differs, partition: v.partition, caveat: p.obstacle}
+		case p.obstacle != "": // a known difference could never be found corrected
+			c.verdicts[name] = verdict{caveat: p.obstacle}
 		case now >= v.next && (p.stamp != v.stamp || now-v.at > maxAge):
 			due = append(due, p)
 		}
@@ -181,7 +183,7 @@ func (c *Comparison) advance(ctx context.Context, both *sessions) bool {
 	default:
 		c.conclude(k, k.end(k.counts))
 	}
-	return err == nil
+	return err == nil || both.rollBack(ctx)
 }
 
 // prepare begins a reading unless one is under way. It reports whether the table is still compared in the same way.
@@ -211,6 +213,7 @@ func (k *check) prepare(ctx context.Context, both *sessions) (current bool, err 
 func (c *Comparison) fail(k *check, err error) {
 	k.failures++
 	k.unread = nil
+	k.resumeAt = clock.SinceBoot() + pause
 	if k.failures < maxFailures && k.cost < stepTimeout {
 		c.checks = append(c.checks, k)
 		return
@@ -240,6 +243,9 @@ func (c *Comparison) conclude(k *check, result outcome) {
 func (c *Comparison) record(k *check, v verdict) {
 	v.at = clock.SinceBoot()
 	v.next = v.at + tableRestFactor*k.cost
+	if v.stamp == "" {
+		v.next += retryDelay
+	}
 	c.verdicts[k.name] = v
 
 	findings := c.summarize()

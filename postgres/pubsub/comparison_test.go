@@ -158,6 +158,22 @@ func TestComparisonFollowsThePublication(t *testing.T) {
 	l.awaitFindings("", "the publication omits")
 }
 
+func TestComparisonNamesWhatItCannotJudge(t *testing.T) {
+	l := newLink(t, pgtest.Oldest(t))
+	l.both("create table guarded (n int primary key); create table shifted (n int primary key)")
+	l.to.SQL(`create function shift() returns trigger language plpgsql as 'begin new.n = -new.n; return new; end';
+		create trigger shift before insert on shifted for each row execute function shift();
+		alter table shifted enable replica trigger shift`)
+	l.from.SQL("insert into shifted values (1)")
+	l.declared = []string{"public.guarded", "public.shifted"}
+	l.await(active)
+	l.from.SQL("alter table guarded enable row level security")
+
+	l.awaitFindings("", "public.guarded (ERROR")
+	l.from.SQL("alter table guarded disable row level security")
+	l.awaitFindings("", "table public.shifted (it differs, but a trigger")
+}
+
 func TestComparisonReadsOnlyWhatIsDue(t *testing.T) {
 	l := newLink(t, pgtest.Oldest(t), "track_counts=off", "autovacuum=off")
 	l.both("create table item (n int primary key)")

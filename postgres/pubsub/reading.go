@@ -48,7 +48,7 @@ func ComparisonSettings() session.Settings {
 // MaxRowBytes from COPY.
 type Opener func(context.Context) (*pgx.Conn, error)
 
-// sessions read both sides of a subscription. After an error, they must be closed.
+// sessions read both sides of a subscription.
 type sessions struct {
 	Subscription
 	openers [2]Opener
@@ -84,6 +84,22 @@ func (s *sessions) close(ctx context.Context) {
 			_ = conn.Close(ctx) // it has only read
 		}
 	}
+}
+
+// rollBack ends the snapshots of a failed step, and reports whether both sessions have survived it.
+func (s *sessions) rollBack(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	return s.runOnBoth(ctx, "rollback") == nil
+}
+
+func (s *sessions) runOnBoth(ctx context.Context, sql string) error {
+	for _, conn := range s.conns {
+		if _, err := run(ctx, conn, sql); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // piece is a part that has yet to be read.
@@ -125,12 +141,7 @@ func (s *sessions) step(ctx context.Context, c *check) error {
 				return err
 			}
 		}
-
-		_, err := run(ctx, s.conns[publisherSide], "commit")
-		if err == nil {
-			_, err = run(ctx, s.conns[subscriberSide], "commit")
-		}
-		return err
+		return s.runOnBoth(ctx, "rollback") // also undoes what an owner's code has set
 	})
 }
 
