@@ -263,10 +263,16 @@ func TestSubscriptionReportsDrift(t *testing.T) {
 	p.exec(to, fmt.Sprintf(tables, "numeric(9, 2)"))
 	p.declare(publishing("sale"))
 	sink.declare(subscribeToFeed)
-	sink.awaitStatus("healthy", "subscription sub: active", "another type for column price")
+	awaitComparison := func(texts ...string) {
+		eventuallyWithin(t, 3*waitTimeout, fmt.Sprint("the status has ", texts), func() (bool, string) {
+			out, _ := runCLI("", "status", sink.name)
+			return containsAll(out, texts), out
+		})
+	}
+	awaitComparison("healthy", "subscription sub: active", "another type for column price")
 
 	p.exec(from, "truncate sale_1; insert into sale values (2)")
-	sink.awaitStatus("degraded", "rows differ", "partition public.sale_1")
+	awaitComparison("degraded", "rows differ", "partition public.sale_1")
 	p.exec(to, "delete from sale where n = 1")
-	sink.awaitStatus("healthy", "subscription sub: active")
+	awaitComparison("healthy", "subscription sub: active")
 }

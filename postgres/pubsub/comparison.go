@@ -20,6 +20,8 @@ const (
 	maxCredit  = 10 * time.Second
 	// tableRestFactor keeps one table from taking the whole budget.
 	tableRestFactor = 4 * restFactor
+	// overhead is what even an empty table can take on a busy host. It does not lengthen the rest of the table.
+	overhead = 250 * time.Millisecond
 	// maxAge is when a table is compared again that seems unchanged. Statistics do not show damage.
 	maxAge = 24 * time.Hour
 	// retryDelay is the further rest of a table whose check had no result.
@@ -242,7 +244,7 @@ func (c *Comparison) conclude(k *check, result outcome) {
 
 func (c *Comparison) record(k *check, v verdict) {
 	v.at = clock.SinceBoot()
-	v.next = v.at + tableRestFactor*k.cost
+	v.next = v.at + tableRestFactor*max(k.cost-overhead, 0)
 	if v.stamp == "" {
 		v.next += retryDelay
 	}
