@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/pgctl/pgctl/internal/clock"
+	"github.com/pgctl/pgctl/internal/panics"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/session"
 )
@@ -189,7 +190,9 @@ func (s *sessions) yielding(ctx context.Context, read func(context.Context) erro
 
 	for side, conn := range s.conns {
 		pid := conn.PgConn().PID()
-		watchers.Go(func() { cancel(awaitWaiter(ctx, s.openers[side], pid)) })
+		watchers.Go(func() {
+			cancel(panics.Catch(func() error { return awaitWaiter(ctx, s.openers[side], pid) }))
+		})
 	}
 	if err := read(ctx); err != nil {
 		return cmp.Or(context.Cause(ctx), err)
