@@ -15,7 +15,7 @@ import (
 var outsideReaders = map[string]string{
 	"backup/datacopy.showsDamage":         "PostgreSQL",
 	"backup/restore.metInvalidPage":       "PostgreSQL and pg_dump",
-	"backup/restore.runMask":              "psql",
+	"backup/restore.runMaskScript":        "psql",
 	"backup/restore.showsWrongData":       "PostgreSQL and its tools",
 	"cmd/pgctl.compare":                   "PostgreSQL",
 	"manifest.readSpecAnnotation":         "the YAML library",
