@@ -31,6 +31,7 @@ var pubSubSection = section{
 			"sourceDatabase": text("Its database, if that has another name"),
 			"secret":         text("Secret with its username and password"),
 			"trustOwners":    boolean("Copy and compare tables even if that runs their owners' code as the login"),
+			"skipComparison": boolean("Do not compare the rows with the publisher's"),
 		}), "Up to 10 subscriptions for logical replication, by name")),
 	},
 	check:  (*reader).checkPubSub,
@@ -92,6 +93,7 @@ func (r *reader) subscriptions(p *element) {
 			"sourceDatabase": func(f *element) { databaseNames.read(r, f, &s.SourceDatabase) },
 			"secret":         func(f *element) { r.secretName(f, &s.Secret) },
 			"trustOwners":    func(f *element) { s.TrustOwners, _ = r.boolean(f) },
+			"skipComparison": func(f *element) { s.SkipComparison, _ = r.boolean(f) },
 		})
 
 		switch _, err := s.Addresses(); {
@@ -147,6 +149,7 @@ func subscriptionFields(s model.Subscription) map[string]any {
 		"sourceDatabase": s.SourceDatabase,
 		"secret":         s.Secret,
 		"trustOwners":    s.TrustOwners,
+		"skipComparison": s.SkipComparison,
 	}
 	maps.DeleteFunc(fields, func(_ string, value any) bool { return value == "" || value == false })
 	return fields
@@ -175,6 +178,9 @@ func describePubSub(c *model.Cluster) (publications, subscriptions map[string]st
 		if s.TrustOwners {
 			description += ", trusting the owners of its tables"
 		}
+		if s.SkipComparison {
+			description += ", without comparing rows"
+		}
 		put(&subscriptions, name, description)
 	}
 	return publications, subscriptions
@@ -200,6 +206,7 @@ func diffPubSub(d *differ, old, new *model.Cluster) {
 		allowed.Port = wanted.Port
 		allowed.Secret = wanted.Secret
 		allowed.TrustOwners = wanted.TrustOwners
+		allowed.SkipComparison = wanted.SkipComparison
 
 		switch {
 		case from == "":
@@ -207,7 +214,7 @@ func diffPubSub(d *differ, old, new *model.Cluster) {
 		case to == "":
 			return EffectDisconnect, "drops the subscription and its slot; the rows stay"
 		case allowed != wanted:
-			return EffectRefused, "only host, port, secret and trustOwners can change; use another name"
+			return EffectRefused, "its databases, cluster and publication cannot change; use another name"
 		}
 		return EffectSQL, ""
 	})

@@ -102,7 +102,7 @@ func fullCluster() *model.Cluster {
 		Publications: map[string]model.Publication{"orders": {Database: "shop", Tables: []string{"public.orders"}}},
 		Subscriptions: map[string]model.Subscription{
 			"prices": {Database: "shop", Publication: "prices", Host: "a", Port: "5433", SourceDatabase: "erp", Secret: "erp"},
-			"stock":  {Database: "shop", Publication: "stock", Cluster: "depot", TrustOwners: true},
+			"stock":  {Database: "shop", Publication: "stock", Cluster: "depot", TrustOwners: true, SkipComparison: true},
 		},
 
 		Standby: model.Standby{Hosts: "a,b", Ports: "5433", Slot: "copy", Cluster: "origin", UID: "7512"},

@@ -31,6 +31,8 @@ type Subscription struct {
 
 	// TrustOwners accepts that a query that copies or compares a table runs its owner's code as the login.
 	TrustOwners bool `json:"trustOwners,omitempty"`
+	// SkipComparison is for a subscriber whose rows are meant to differ from the publisher's.
+	SkipComparison bool `json:"skipComparison,omitempty"`
 }
 
 // Addresses returns those of an outside publisher. It fails with CodeInvalid if Host or Port is malformed, or if the

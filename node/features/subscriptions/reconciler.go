@@ -273,7 +273,7 @@ func (r *reconciler) subscribe(
 		if err == nil {
 			result.State, result.Reason = w.progress.Update(sample, clock.SinceBoot())
 		}
-		if result.State == model.PubSubActive && s.Existing != nil {
+		if result.State == model.PubSubActive && s.Existing != nil && !declared.SkipComparison {
 			r.active = append(r.active, assignment{s, &w.comparison})
 			result = withFindings(result, w.comparison.Findings())
 		}
