@@ -21,6 +21,8 @@ type Backups struct {
 	Earlier []BackupSeries `json:"earlier,omitempty"`
 	// Verdicts has the verdict on each base backup of all these series, by its ID. That of an unproven one is empty.
 	Verdicts map[string]model.Verdict `json:"verdicts,omitempty"`
+	// Suspects says why some that are not bad may have wrong data, by their IDs. Restores prefer the others.
+	Suspects map[string]string `json:"suspects,omitempty"`
 	// LongTerm has the backups that keepMonthly and keepYearly retain, by their IDs.
 	LongTerm map[string]model.LongTerm `json:"longTerm,omitempty"`
 	// Instances has the verdict on the data of each instance, by its name. That of an unproven one is empty.

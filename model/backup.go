@@ -173,6 +173,10 @@ type BaseBackup struct {
 	FullReadReason string `json:"fullReadReason,omitempty"`
 	// Damage describes pages that were already invalid in the instance. No undamaged one was available.
 	Damage string `json:"damage,omitempty"`
+	// Sources are the data directories that were read since the last backup that read everything, including Instance's.
+	Sources []BlockSource `json:"sources,omitempty"`
+	// Suspicion is set for good once a fault is found in one of those. Judge decides whether it counts.
+	Suspicion Suspicion `json:"suspicion,omitzero"`
 
 	// Keep exempts the backup from expiry. Once the retention has passed it, it is Detached: only its own WAL remains, so
 	// it is in no recovery window, and is restored by its ID, to its end.
@@ -258,6 +262,7 @@ type BackupState struct {
 	Unused   []UnusedPeriod `json:"unused,omitempty"`  // oldest first
 	Archived RecoveryPoint  `json:"archived,omitzero"` // how far the archive is known to reach
 	Files    FileChecks     `json:"files,omitzero"`    // the verdicts on packs and other files
+	Faults   []SourceFault  `json:"faults,omitempty"`  // the last few, oldest first
 
 	// Foreign is what a second writer has left in the series. No backup is taken or deleted until that is set aside.
 	Foreign  *ForeignWAL      `json:"foreign,omitempty"`

@@ -36,58 +36,32 @@ func (s Series) Leads(b BaseBackup, target Clone) bool {
 	return gap < 0 || (target.HasTarget() && RecoveryWindow{End: s.Gaps[gap].After}.Covers(target))
 }
 
-// Suspect reports whether backup i has not been checked, and the checked one of the same instance that comes before or
-// after it is bad. The instance may have had the same fault.
-func (s Series) Suspect(i int) bool {
-	nearestIsBad := func(step int) bool {
-		for n := i + step; n >= 0 && n < len(s.Backups); n += step {
-			if b := s.Backups[n]; b.Instance == s.Backups[i].Instance && !b.Checked.At.IsZero() {
-				return b.Checked.Bad()
-			}
-		}
-		return false
-	}
-	return s.Backups[i].Checked.At.IsZero() && (nearestIsBad(-1) || nearestIsBad(1))
-}
-
 // Choose returns the index of the backup from which to restore target. That is the one that target names, even if it
-// is bad, or else the newest that Leads there. One that is Suspect or has damaged pages comes after those, and one
-// before a gap is the last resort, since the WAL may be back. It returns CodeRefused if all are bad or end too late.
+// is bad, or else the best that Leads there; see Trust.Compare. The newest before a gap is the last resort, since the
+// WAL may be back. It returns CodeRefused if all are bad or end too late.
 func (s Series) Choose(target Clone) (int, error) {
-	const (
-		none = iota
-		beforeGap
-		doubtful
-		intact
-	)
-
-	chosen, best := 0, none
-	for i, b := range slices.Backward(s.Backups) {
-		rank := intact
+	trust := Judge(s.Backups)
+	best, beforeGap := -1, -1
+	for i, b := range s.Backups {
 		switch {
 		case !b.endsBy(target):
-			rank = none
 		case b.ID == target.Backup && b.ID != "":
-		case target.Backup != "" || b.Verdict().Bad() || b.Detached:
-			rank = none
-		case !s.Leads(b, target):
-			rank = beforeGap
-		case b.Damage != "" || s.Suspect(i):
-			rank = doubtful
-		}
-
-		if rank == intact {
 			return i, nil
-		}
-		if rank > best {
-			chosen, best = i, rank
+		case target.Backup != "" || b.Verdict().Bad() || b.Detached:
+		case !s.Leads(b, target):
+			beforeGap = i
+		case best < 0 || trust[i].Compare(trust[best], i-best) < 0:
+			best = i
 		}
 	}
 
-	if best == none {
-		return 0, s.refusal(target)
+	switch {
+	case best >= 0:
+		return best, nil
+	case beforeGap >= 0:
+		return beforeGap, nil
 	}
-	return chosen, nil
+	return 0, s.refusal(target)
 }
 
 // refusal returns why no backup can be chosen for target.

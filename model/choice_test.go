@@ -45,13 +45,23 @@ func TestChooseBackup(t *testing.T) {
 		"same instance as an earlier bad one": {
 			func(s *series) { s.Backups[0].Checked = proven; s.Backups[1].Checked = bad }, by(7), "2",
 		},
-		"only suspects": {func(s *series) { s.Backups[2].Checked = bad }, by(7), "4"},
+		"only suspects": {func(s *series) { s.Backups[2].Checked = bad }, by(7), "2"},
+		"inherited from a damaged instance": {
+			func(s *series) {
+				s.Backups[0].Checked = proven
+				s.Backups[3].Sources = append(s.Backups[3].Sources, model.BlockSource{Incarnation: "standby"})
+				fault, _ := model.Scrub{Incarnation: "standby", Damage: "!"}.Fault("standby")
+				s.Backups, _ = fault.Mark(s.Backups)
+			},
+			model.Clone{}, "2",
+		},
 	} {
 		s := series{Archived: atHour(10)}
-		for i, instance := range []string{"standby", "standby", "standby", "primary"} {
+		for i, source := range []model.Incarnation{"standby", "standby", "standby", "primary"} {
 			p := atHour(2 + 2*i)
 			s.Backups = append(s.Backups, model.BaseBackup{
-				ID: fmt.Sprint(2 + 2*i), Instance: instance, Timeline: 1, Start: p.LSN, End: p.LSN, Finished: p.Time,
+				ID: fmt.Sprint(2 + 2*i), Timeline: 1, Start: p.LSN, End: p.LSN, Finished: p.Time,
+				Sources: []model.BlockSource{{Incarnation: source}},
 			})
 		}
 		c.change(&s)

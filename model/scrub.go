@@ -109,29 +109,22 @@ type RepairSource struct {
 }
 
 // RepairSources returns the backups of c that are not known to be damaged and lead to the present, in the order in
-// which to try them. That is newest first. Those that may have their instance's damage unnoticed follow, oldest first.
-func (c *Cluster) RepairSources(instances []Instance) []RepairSource {
-	hidden := map[string]bool{}
-	for _, i := range instances {
-		hidden[i.Name] = i.Scrub != nil && i.Scrub.Hidden // also of the incarnation that is being replaced
-	}
-
-	var sound, doubtful []RepairSource
+// which to try them; see Trust.Compare.
+func (c *Cluster) RepairSources() (sources []RepairSource) {
+	trustIn := map[RepairSource]Trust{}
 	for _, r := range c.Repositories() {
 		s := r.Series()
-		for n, b := range s.Backups {
-			source := RepairSource{Repository: r.Name, Backup: b.ID}
-			switch {
-			case b.Damage != "" || !s.Leads(b, Clone{}):
-			case s.Suspect(n) || (hidden[b.Instance] && !b.Verdict().Proven()):
-				doubtful = append(doubtful, source)
-			default:
-				sound = append(sound, source)
+		for i, trust := range Judge(s.Backups) {
+			if b := s.Backups[i]; b.Damage == "" && s.Leads(b, Clone{}) {
+				source := RepairSource{Repository: r.Name, Backup: b.ID}
+				sources = append(sources, source)
+				trustIn[source] = trust
 			}
 		}
 	}
 
-	slices.SortStableFunc(sound, func(a, b RepairSource) int { return cmp.Compare(b.Backup, a.Backup) })
-	slices.SortStableFunc(doubtful, func(a, b RepairSource) int { return cmp.Compare(a.Backup, b.Backup) })
-	return slices.Concat(sound, doubtful)
+	slices.SortStableFunc(sources, func(a, b RepairSource) int {
+		return trustIn[a].Compare(trustIn[b], cmp.Compare(a.Backup, b.Backup))
+	})
+	return sources
 }

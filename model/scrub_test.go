@@ -37,28 +37,53 @@ func TestHoldReason(t *testing.T) {
 
 func TestRepairSources(t *testing.T) {
 	at := time.Unix(1, 0)
-	var c Cluster
-	c.Spec.Backup.Repository.URL = "/backups"
-	c.SetBackupState(FirstRepository, BackupState{
+	from := func(all ...Incarnation) (sources []BlockSource) {
+		for _, incarnation := range all {
+			sources = append(sources, BlockSource{Incarnation: incarnation})
+		}
+		return sources
+	}
+	state := BackupState{
 		Gaps: []ArchiveGap{{Until: 2}},
 		Backups: []BaseBackup{
-			{ID: "1", Start: 1, Instance: "b"},
-			{ID: "2", Start: 2, Instance: "a", Checked: Verdict{At: at}},
-			{ID: "3", Start: 3, Instance: "a"},
-			{ID: "4", Start: 4, Instance: "b"},
-			{ID: "5", Start: 5, Instance: "a"},
-			{ID: "6", Start: 6, Instance: "b", Damage: "!"},
-			{ID: "7", Start: 7, Instance: "c", Checked: Verdict{At: at, Reason: "!"}},
+			{ID: "1", Start: 1, Sources: from("b")},
+			{ID: "2", Start: 2, Sources: from("a"), Checked: Verdict{At: at}},
+			{ID: "3", Start: 3, Sources: from("a")},
+			{ID: "4", Start: 4, Sources: from("a", "b")},
+			{ID: "5", Start: 5, Sources: from("b")},
+			{ID: "6", Start: 6, Sources: from("b"), Damage: "!"},
+			{ID: "7", Start: 7, Sources: from("c"), Checked: Verdict{At: at, Reason: "!"}},
 		},
-	})
+	}
 
-	for hidden, want := range map[bool]string{false: "5432", true: "4235"} {
+	for hidden, want := range map[bool]string{false: "5243", true: "5234"} {
+		var c Cluster
+		c.Spec.Backup.Repository.URL = "/backups"
+		marked, _ := state.WithScrub("a", Scrub{Incarnation: "a", Damage: "!", Hidden: hidden})
+		c.SetBackupState(FirstRepository, marked)
+
 		got := ""
-		for _, s := range c.RepairSources([]Instance{{Name: "a", Scrub: &Scrub{Damage: "!", Hidden: hidden}}}) {
+		for _, s := range c.RepairSources() {
 			got += s.Backup
 		}
 		if got != want {
 			t.Errorf("hidden damage %v: %s, want %s", hidden, got, want)
 		}
+	}
+}
+
+func TestFaultEndsWithAScrub(t *testing.T) {
+	found := time.Date(2026, 12, 1, 0, 0, 0, 0, time.UTC)
+	later := found.Add(2 * time.Hour)
+	s := BackupState{Backups: []BaseBackup{{ID: found.Format(BackupIDLayout), Sources: []BlockSource{{Incarnation: "a"}}}}}
+
+	s, _ = s.WithScrub("a", Scrub{Incarnation: "a", Finished: found, Dispute: "?"})
+	if s.CanReplaceSuspect("a", later) || !s.CanReplaceSuspect("b", later) {
+		t.Errorf("during the dispute: %+v", s)
+	}
+
+	s, _ = s.WithScrub("a", Scrub{Incarnation: "a", Finished: found.Add(time.Hour)})
+	if !s.NewestTrust().Suspect() || !s.CanReplaceSuspect("a", later) {
+		t.Errorf("after the dispute: %+v", s)
 	}
 }

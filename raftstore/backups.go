@@ -39,7 +39,7 @@ func (c SetBackups) apply(t *tx) error {
 
 	next := *old
 	c.State.Revision = t.index
-	next.SetBackupState(c.Repository, c.State)
+	next.SetBackupState(c.Repository, c.State.Marked()) // a backup may have been running when a fault was found
 	t.put(clustersTable, &next)
 	t.touch(BackupsTopic)
 	return nil

@@ -3,6 +3,7 @@ package raftstore
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -135,4 +136,37 @@ func TestDamageWithdrawsReinit(t *testing.T) {
 	m.must(RecordScrub{Instance: "shop-0", Incarnation: "aaaaaaaa", Damage: "a page is invalid"})
 	wantOperations(t, m, "reinit:canceled")
 	m.fails(model.CodeRefused, "", reinit())
+}
+
+func TestDamageMakesBackupsSuspect(t *testing.T) {
+	m := newTestFSM(t)
+	put := putCluster("shop")
+	put.Cluster.Spec.Backup.Repository.URL = "/first"
+	put.Cluster.Spec.Backup.Second.Repository.URL = "/second"
+	m.must(put)
+	initialize(m, "aaaaaaaa", 4)
+	stored := func(name model.RepositoryName) model.BackupState {
+		c, _ := m.state().Cluster("shop")
+		return c.Repository(name).State
+	}
+	list := func(name model.RepositoryName, source model.Incarnation) {
+		s := stored(name)
+		s.Backups = append(slices.Clip(s.Backups), model.BaseBackup{Sources: []model.BlockSource{{Incarnation: source}}})
+		m.must(SetBackups{Cluster: "shop", Repository: name, State: s})
+	}
+
+	for _, name := range model.RepositoryNames() {
+		list(name, "bbbbbbbb")
+		list(name, "aaaaaaaa")
+	}
+	m.must(RecordScrub{Instance: "shop-0", Incarnation: "aaaaaaaa", Damage: "a page is blank"})
+	list(model.SecondRepository, "aaaaaaaa") // it was running
+
+	for _, name := range model.RepositoryNames() {
+		for i, trust := range model.Judge(stored(name).Backups) {
+			if trust.Suspect() != (i > 0) {
+				t.Errorf("backup %d in the %s repository is %s", i, name, trust)
+			}
+		}
+	}
 }

@@ -2,6 +2,7 @@ package raftstore
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"github.com/pgctl/pgctl/model"
@@ -162,6 +163,9 @@ func (c RecordScrub) apply(t *tx) error {
 	t.put(instancesTable, &next)
 	t.touchCluster(next.Cluster)
 	t.touch(OperationsTopic) // a repair may be due
+	if err := t.judgeBackups(&next); err != nil {
+		return err
+	}
 
 	if c.Damage == "" || c.Damage == old.LastScrub().Damage {
 		return nil
@@ -177,6 +181,38 @@ func (c RecordScrub) apply(t *tx) error {
 		Kind:     model.EventDataDamaged,
 		Message:  next.Name + " is damaged: " + c.Damage,
 	}}}.apply(t)
+}
+
+// judgeBackups passes the last scrub of i on to the backups that have its blocks, in all repositories. They then keep
+// it, whatever becomes of the instance.
+func (t *tx) judgeBackups(i *model.Instance) error {
+	old, err := findCluster(t, i.Cluster)
+	if err != nil {
+		return err
+	}
+
+	next := *old
+	for _, r := range old.Repositories() {
+		if state, isNews := r.State.WithScrub(i.Name, *i.Scrub); isNews {
+			state.Revision = t.index
+			next.SetBackupState(r.Name, state)
+			t.put(clustersTable, new(next))
+			t.touch(BackupsTopic)
+		}
+	}
+
+	fault, found := i.Scrub.Fault(i.Name)
+	if !found {
+		return nil
+	}
+	history := rows[model.SeriesEntry](t.txn, seriesTable, "id_prefix", historyKey(old.Name, old.Team))
+	for _, e := range slices.Collect(values(history)) {
+		if marked, isNews := fault.Mark(e.Backups); isNews {
+			e.Backups = marked
+			t.putSeries(e)
+		}
+	}
+	return nil
 }
 
 // cancelHeldReinits withdraws the reinitializations that have not begun, and might now replace the last intact data.

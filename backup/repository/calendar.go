@@ -11,18 +11,21 @@ const (
 	unfit   = iota
 	spoiled // it has gone bad since the others of its month expired; a repair or a key may bring it back
 	flawed  // it has damaged pages
+	suspect
 	sound
 	proven
 )
 
-func fitness(b model.BaseBackup) int {
-	switch v := b.Verdict(); {
+func fitness(b model.BaseBackup, trust model.Trust) int {
+	switch v := trust.Verdict; {
 	case v.Bad() && b.Detached:
 		return spoiled
 	case v.Bad():
 		return unfit
 	case b.Damage != "":
 		return flawed
+	case trust.Suspect():
+		return suspect
 	case v.Proven():
 		return proven
 	}
@@ -31,12 +34,17 @@ func fitness(b model.BaseBackup) int {
 
 // LongTerm returns the backups of one series that policy.KeepMonthly and KeepYearly retain, by their IDs. backups are
 // sorted by age. A month in UTC is represented by its first proven backup, or else by its first sound one, and a year
-// by its first month that has either.
+// by its first month that has either. A suspicion does not cost a year its backup, which may be the only old one.
 func LongTerm(backups []model.BaseBackup, policy model.Backup, now time.Time) map[string]model.LongTerm {
+	fitnessOf := map[string]int{}
+	for i, trust := range model.Judge(backups) {
+		fitnessOf[backups[i].ID] = fitness(backups[i], trust)
+	}
+
 	months := map[time.Time]model.BaseBackup{}
 	for _, b := range backups {
 		best, found := months[monthOf(b)]
-		if fitness(b) > unfit && (!found || fitness(b) > fitness(best)) {
+		if fitnessOf[b.ID] > unfit && (!found || fitnessOf[b.ID] > fitnessOf[best.ID]) {
 			months[monthOf(b)] = b
 		}
 	}
@@ -45,7 +53,7 @@ func LongTerm(backups []model.BaseBackup, policy model.Backup, now time.Time) ma
 	for _, b := range backups {
 		month := monthOf(b)
 		best, found := years[month.Year()]
-		if months[month].ID == b.ID && (!found || min(fitness(b), sound) > fitness(best)) {
+		if months[month].ID == b.ID && (!found || min(fitnessOf[b.ID], suspect) > fitnessOf[best.ID]) {
 			years[month.Year()] = b
 		}
 	}

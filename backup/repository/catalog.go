@@ -22,8 +22,9 @@ const (
 	// Empty files in the directory of a backup; see model.BaseBackup.Keep.
 	keepMark     = "keep"
 	detachedMark = "detached"
+	suspectMark  = "suspect" // see model.BaseBackup.Suspicion
 
-	idLayout = "20060102T150405Z"
+	idLayout = model.BackupIDLayout
 	// maxRecordSize also applies to the parts of an index.
 	maxRecordSize = 16 << 20
 )
@@ -75,8 +76,7 @@ func (r *Repository) catalog() (all []Record, err error) {
 		case model.CodeOf(err) == model.CodeRefused:
 			refusal = err
 			b = Record{BaseBackup: model.BaseBackup{ID: id, Unusable: model.AsError(err).Message}}
-			b.Detached, err = r.isDetached(b)
-			if err != nil {
+			if err := r.readMarks(&b); err != nil {
 				return nil, err
 			}
 			all = append(all, b)
@@ -96,14 +96,19 @@ func (r *Repository) catalog() (all []Record, err error) {
 func (r *Repository) record(id string) (Record, error) {
 	b, err := readRecord(r, recordName(id), func(b Record) bool { return b.ID == id && b.SegmentSize > 0 })
 	if err == nil {
-		b.Detached, err = r.isDetached(b)
+		err = r.readMarks(&b)
 	}
 	return b, err
 }
 
-func (r *Repository) isDetached(b Record) (bool, error) {
+// readMarks sets Detached and Suspicion in b.
+func (r *Repository) readMarks(b *Record) error {
 	names, err := r.List(b.dir())
-	return slices.Contains(names, detachedMark), err
+	b.Detached = slices.Contains(names, detachedMark)
+	if slices.Contains(names, suspectMark) {
+		b.Suspicion = model.Suspicion{Reason: "it has blocks of an instance in which a fault was found", Hidden: true}
+	}
+	return err
 }
 
 // ownWAL yields the start of each segment that the backup needs to become consistent.

@@ -84,6 +84,8 @@ type Expire struct {
 	Unusable []string     `json:"unusable,omitempty"` // IDs of backups that do not count
 	// Checked has the verdicts that the store knows, by the ID of the backup. The repository may lack some.
 	Checked map[string]model.Verdict `json:"checked,omitempty"`
+	// Suspicions is the same for model.BaseBackup.Suspicion.
+	Suspicions map[string]model.Suspicion `json:"suspicions,omitempty"`
 	// Restores has the backups that running restores need.
 	Restores []model.Hold `json:"restores,omitempty"`
 	// Gaps are those that the store knows in the WAL.
@@ -106,7 +108,7 @@ func (e Expire) Run(_ context.Context, report func(CatalogUpdate)) error {
 	r.keepWAL = e.KeepWAL
 	r.restores = e.Restores
 	r.gaps = e.Gaps
-	err = cmp.Or(r.StoreVerdicts(e.Checked), r.checkUncontested())
+	err = cmp.Or(r.StoreVerdicts(e.Checked), r.markSuspects(e.Suspicions), r.checkUncontested())
 	if err == nil {
 		err = r.expire(e.Policy, time.Now(), e.Unusable...)
 	}

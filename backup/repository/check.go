@@ -55,6 +55,7 @@ func (s Check) Run(_ context.Context, report func(*model.Series)) error {
 	found, err := both.Repository.check(s, both.Other)
 	if err == nil && s.From == 0 {
 		_ = both.Repository.StoreVerdicts(Checked(found.Backups)) // the next check tries again
+		_ = both.Repository.markSuspects(Suspicions(found.Backups))
 	}
 	report(found)
 	return err

@@ -25,10 +25,11 @@ const archiveTimeout = 10 * time.Minute
 // Create is the job that takes a base backup. If it fails, the next one resumes from what it has stored.
 type Create struct {
 	Location
-	Instance string `json:"instance"`
-	Conninfo string `json:"conninfo"` // of a role with REPLICATION
-	DataDir  string `json:"dataDir"`
-	Manifest []byte `json:"manifest"`
+	Instance    string            `json:"instance"`
+	Incarnation model.Incarnation `json:"incarnation"`
+	Conninfo    string            `json:"conninfo"` // of a role with REPLICATION
+	DataDir     string            `json:"dataDir"`
+	Manifest    []byte            `json:"manifest"`
 	// Superuser is the result of control.Handle.ServeDumpSessions, for comparing the files with the catalog.
 	Superuser string `json:"superuser"`
 
@@ -39,6 +40,9 @@ type Create struct {
 	// KnownDamage is what a scrub has found in the instance. Only with that is a backup listed although it is damaged.
 	KnownDamage string `json:"knownDamage,omitempty"`
 	Doubt       Doubt  `json:"doubt,omitzero"` // the latest
+	// Present has the data directories that the cluster still has, and Proven the ID of its last proven backup.
+	Present []model.Incarnation `json:"present,omitempty"`
+	Proven  string              `json:"proven,omitempty"`
 
 	MaxReadRate   string    `json:"maxReadRate,omitempty"` // sizes per second, as in model.Backup
 	MaxUploadRate string    `json:"maxUploadRate,omitempty"`
@@ -228,7 +232,9 @@ func (j *creator) storeFiles(ctx context.Context, b *Record, base *base, from so
 	b.LastFullRead = b.ID
 	if from.changes != nil {
 		b.LastFullRead = base.parent.LastFullRead
+		b.Sources = j.inheritedSources(base.parent)
 	}
+	b.Sources = append(b.Sources, model.BlockSource{Instance: j.Instance, Incarnation: j.Incarnation})
 
 	readRate, _ := model.ParseSize(j.MaxReadRate) // 0 if there is none
 	uploadRate, _ := model.ParseSize(j.MaxUploadRate)

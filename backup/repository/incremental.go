@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/pgctl/pgctl/backup/datacopy"
@@ -40,6 +41,7 @@ type lineage struct {
 	began  time.Time
 	parent Record
 	doubt  Doubt
+	gone   string // an instance whose data directory is gone, and has left unproven blocks in the parent
 
 	// Of the instance:
 	control []byte                // the content of pg_control
@@ -56,10 +58,14 @@ func (l lineage) obstacle() string {
 	switch parent := "backup " + l.parent.ID; {
 	case l.parent.Damage != "":
 		return parent + " has damaged pages"
+	case !l.parent.Suspicion.IsZero():
+		return "a fault was found in a source of " + parent
 	case lastFullRead.IsZero():
 		return parent + " does not name the last full read"
 	case !lastFullRead.After(l.doubt.Until):
 		return l.doubt.Reason
+	case l.gone != "": // no scrub can show any more that they were wrong
+		return parent + " has unproven blocks from a data directory of " + l.gone + " that is gone"
 	case next.Sub(lastFullRead) > fullReadInterval:
 		return "no backup has done so since " + lastFullRead.Format(time.DateOnly)
 	case thenErr != nil || nowErr != nil || !datacopy.HasUsualLayout(now):
@@ -70,6 +76,27 @@ func (l lineage) obstacle() string {
 		return "data checksums were turned on or off after " + parent
 	case !InHistory(l.parent.BaseBackup, l.history):
 		return parent + " is not in the timeline history of the instance"
+	}
+	return ""
+}
+
+// inheritedSources returns the other data directories whose blocks an increment takes over from its parent.
+func (c Create) inheritedSources(parent Record) (sources []model.BlockSource) {
+	for _, s := range parent.Sources {
+		if s.Incarnation != c.Incarnation {
+			s.Proven = s.Proven || parent.ID == c.Proven
+			sources = append(sources, s)
+		}
+	}
+	return sources
+}
+
+// goneSource returns the instance for lineage.gone, or "".
+func (c Create) goneSource(parent Record) string {
+	for _, s := range c.inheritedSources(parent) {
+		if !s.Proven && !slices.Contains(c.Present, s.Incarnation) {
+			return s.Instance
+		}
 	}
 	return ""
 }
@@ -91,7 +118,7 @@ func (j *creator) findChanges(
 	}
 
 	j.report(datacopy.Progress{Step: "finding the changed blocks"})
-	l := lineage{began: Began(b.ID), parent: base.parent, doubt: j.Doubt}
+	l := lineage{began: Began(b.ID), parent: base.parent, doubt: j.Doubt, gone: j.goneSource(base.parent)}
 	l.control, err = session.ReadControl(ctx)
 	if err != nil {
 		return nil, "", err

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -33,6 +34,7 @@ type chain struct {
 	dir            string // of the series
 	extracted      string
 	pushed         map[string]bool
+	request        Create // of the next backup
 }
 
 func newChain(t *testing.T, version model.PostgresVersion, key string) *chain {
@@ -47,6 +49,7 @@ func newChain(t *testing.T, version model.PostgresVersion, key string) *chain {
 		pushed:     map[string]bool{},
 	}
 	c.SQL("create table t with (fillfactor = 50) as select n, repeat('x', 300) x from generate_series(1, 8000) n")
+	c.request.Instance = "shop-0"
 	c.expectFullRead("there is no earlier backup")
 	return c
 }
@@ -65,7 +68,9 @@ func (c *chain) archiveWAL() string {
 
 func (c *chain) backUp(from *pgtest.Server) Record {
 	c.Helper()
-	j := &creator{Create: Create{Conninfo: from.DSN(), DataDir: from.Data}, report: func(datacopy.Progress) {}}
+	j := &creator{Create: c.request, report: func(datacopy.Progress) {}}
+	j.Conninfo = from.DSN()
+	j.DataDir = from.Data
 	j.Superuser = from.DSN()
 	j.Repository = c.repository
 	result, err := j.create(c.Context(), func() { c.archiveWAL() })
@@ -221,12 +226,34 @@ func TestParentFromAnInstanceThatIsAhead(t *testing.T) {
 	}
 }
 
+// One server stands for three data directories in turn.
+func TestSourcesFollowTheBlocks(t *testing.T) {
+	c := newChain(t, pgtest.Newest(t), "")
+	describe := func(b Record) (text string) {
+		for _, s := range b.Sources {
+			text += fmt.Sprintf("%s %t, ", s.Incarnation, s.Proven)
+		}
+		return text
+	}
+
+	c.request = Create{Instance: "shop-1", Incarnation: "a"}
+	c.expectFullRead("that is gone")
+	c.request = Create{Incarnation: "b", Present: []model.Incarnation{"a"}}
+	parent := c.expectIncrement(c.Server)
+	c.request = Create{Incarnation: "c", Proven: parent.ID}
+	got := describe(parent) + describe(c.expectIncrement(c.Server))
+	if want := "a false, b false, a true, b true, c false, "; got != want {
+		t.Errorf("the sources are %s, want %s", got, want)
+	}
+}
+
 func TestObstacles(t *testing.T) {
 	control := must(os.ReadFile(filepath.Join(pgtest.Start(t, pgtest.Options{}).Data, pgdata.ControlFile)))
 	for want, change := range map[string]func(*lineage){
 		"":                  func(l *lineage) { l.doubt = Doubt{Until: day(1), Reason: "an old doubt"} },
 		"a new doubt":       func(l *lineage) { l.doubt = Doubt{Until: day(2), Reason: "a new doubt"} },
 		"has damaged pages": func(l *lineage) { l.parent.Damage = "a page" },
+		"a fault was found": func(l *lineage) { l.parent.Suspicion.Reason = "x" },
 		"last full read":    func(l *lineage) { l.parent.LastFullRead = "" },
 		"has done so since": func(l *lineage) { l.began = l.began.Add(6 * 24 * time.Hour) },
 		"system identifier": func(l *lineage) { l.control[0]++ },

@@ -60,6 +60,7 @@ func Inspect(access Access, known model.SeriesEntry) (found model.SeriesEntry, s
 		if i := slices.IndexFunc(all, func(r Record) bool { return r.ID == b.ID }); i >= 0 {
 			found.Backups[i].BadFile = b.BadFile
 			found.Backups[i].Checked = all[i].Checked.Or(b.Checked)
+			found.Backups[i].Suspicion = cmp.Or(b.Suspicion, all[i].Suspicion)
 		}
 	}
 	request := Check{Series: found.Series, History: wal.History, SegmentSize: wal.SegmentSize, Through: end}

@@ -82,20 +82,20 @@ type Retention struct {
 // Apply returns the IDs of the backups that the policy has passed, and the holds that those have. backups are sorted
 // by age. The policy applies separately to the backups that have failed a drill, so that they do not pile up.
 func (r Retention) Apply(backups []model.BaseBackup) (passed []string, holds []model.Hold) {
-	wanted := slices.Clone(r.Restores)
-	if b, ok := (model.Series{Backups: r.current(backups)}).LastProven(); ok {
-		wanted = append(wanted, HoldProven(b, r.Policy, r.Now))
-	}
-
 	isLongTerm := r.longTerm(backups)
 	first := firstKept(backups, r.History, r.Policy, r.Now)
 	firstBad := firstKeptOf(backups, r.Policy, r.Now, func(b model.BaseBackup) bool { return b.Checked.Bad() })
 	surplus := r.surplusExtras(backups[first:])
+	var leaving []model.BaseBackup
 	for i, b := range backups {
-		if i >= first && (i >= firstBad || !b.Checked.Bad()) && (!surplus[b.ID] || isLongTerm(b.ID)) {
-			continue
+		if i < first || (i < firstBad && b.Checked.Bad()) || (surplus[b.ID] && !isLongTerm(b.ID)) {
+			leaving = append(leaving, b)
+			passed = append(passed, b.ID)
 		}
-		passed = append(passed, b.ID)
+	}
+
+	wanted := r.wantedHolds(backups, passed)
+	for _, b := range leaving {
 		for _, h := range wanted {
 			if h.Backup == b.ID && (h.WAL || (!b.Keep && !isLongTerm(b.ID))) {
 				holds = append(holds, h)
@@ -103,6 +103,26 @@ func (r Retention) Apply(backups []model.BaseBackup) (passed []string, holds []m
 		}
 	}
 	return passed, holds
+}
+
+// wantedHolds returns the holds of restores, of the last proven backup, and of the sound backups that stand in for
+// suspect ones which the policy has not passed.
+func (r Retention) wantedHolds(backups []model.BaseBackup, passed []string) []model.Hold {
+	wanted := slices.Clone(r.Restores)
+	series := model.Series{Backups: r.current(backups), Gaps: r.Gaps}
+	if b, ok := series.LastProven(); ok {
+		wanted = append(wanted, HoldProven(b, r.Policy, r.Now))
+	}
+
+	standIns := series.StandIns()
+	for _, b := range backups {
+		sound := standIns[b.ID]
+		isHeld := func(h model.Hold) bool { return h.Backup == sound && h.WAL }
+		if sound != "" && !slices.ContainsFunc(wanted, isHeld) && !slices.Contains(passed, b.ID) {
+			wanted = append(wanted, model.Hold{Backup: sound, WAL: true, Reason: "backup " + b.ID + " is suspect"})
+		}
+	}
+	return wanted
 }
 
 // surplusExtras returns the IDs of the extra backups beyond the newest maxExtras. It leaves out the intact ones that

@@ -11,7 +11,7 @@ import (
 func TestRetentionOfExtraBackups(t *testing.T) {
 	many := strings.Repeat("e", maxExtras)
 	for name, c := range map[string]struct {
-		backups string // regular, extra, proven extra, bad regular, damaged extra; | is a gap
+		backups string // regular, extra, proven extra, bad regular, damaged extra, suspect regular; | is a gap
 		want    string
 	}{
 		"they displace nothing":        {"rereee", "[] []"},
@@ -20,12 +20,15 @@ func TestRetentionOfExtraBackups(t *testing.T) {
 		"one begins a window":          {"re|ee" + many, "[1 4] []"},
 		"one begins the first window":  {"bee" + many, "[2] []"},
 		"the last proven one is held":  {"rpe" + many, "[1 2] [1]"},
+		"a sound one stands in":        {"rrssr", "[0 1 2] [1]"},
+		"until the suspects expire":    {"rssrr", "[0 1 2] []"},
+		"but not across a gap":         {"r|sr", "[0] []"},
 		"the last intact one survives": {"reed" + strings.Repeat("d", maxExtras), "[1 3] []"},
 	} {
 		var all []model.BaseBackup
 		r := Retention{Policy: model.Backup{Keep: 2}, Now: day(2)}
 		for i, kind := range c.backups {
-			b := model.BaseBackup{ID: fmt.Sprint(i), Start: model.LSN(i), Extra: kind != 'r' && kind != 'b'}
+			b := model.BaseBackup{ID: fmt.Sprint(i), Start: model.LSN(i), Extra: !strings.ContainsRune("rbs", kind)}
 			switch kind {
 			case '|':
 				r.Gaps = []model.ArchiveGap{{Until: b.Start}}
@@ -34,6 +37,8 @@ func TestRetentionOfExtraBackups(t *testing.T) {
 				b.Checked.At = day(1)
 			case 'b':
 				b.Unusable = "x"
+			case 's':
+				b.Suspicion.Reason = "x"
 			case 'd':
 				b.Damage = "x"
 			}

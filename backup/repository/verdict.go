@@ -52,6 +52,31 @@ func Checked(backups []model.BaseBackup) map[string]model.Verdict {
 	return verdicts
 }
 
+// Suspicions returns the field Suspicion for the backups that have it, by their IDs.
+func Suspicions(backups []model.BaseBackup) map[string]model.Suspicion {
+	suspicions := map[string]model.Suspicion{}
+	for _, b := range backups {
+		if !b.Suspicion.IsZero() {
+			suspicions[b.ID] = b.Suspicion
+		}
+	}
+	return suspicions
+}
+
+// markSuspects records which backups have a suspicion, so that this outlasts the installation.
+func (r *Repository) markSuspects(suspicions map[string]model.Suspicion) error {
+	for id := range suspicions {
+		names, err := r.List(backupPrefix + id)
+		if err == nil && len(names) > 0 && !slices.Contains(names, suspectMark) {
+			err = r.write(backupPrefix+id+"/"+suspectMark, nil)
+		}
+		if err != nil && !errors.Is(err, fs.ErrExist) && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	return nil
+}
+
 // addVerdicts sets Checked in the records. A verdict that cannot be decoded leaves its backup unproven.
 func (r *Repository) addVerdicts(all []Record) error {
 	names, err := r.List(verdictDir)

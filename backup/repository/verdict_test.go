@@ -85,3 +85,16 @@ func TestBadBackupsDoNotPileUp(t *testing.T) {
 		t.Errorf("%v expire", passed)
 	}
 }
+
+func TestSuspicionIsStored(t *testing.T) {
+	r := fillSeries(t, Access{URL: t.TempDir()}, "shop/1")
+	for range 2 {
+		check(t, r.markSuspects(map[string]model.Suspicion{idOfDay(3): {Reason: "x"}, idOfDay(9): {Reason: "is gone"}}))
+	}
+
+	check(t, r.expire(model.Backup{Keep: 1}, day(5)))
+	trust := model.Judge(summaries(must(r.catalog())))
+	if len(trust) != 2 || !trust[0].Sound() || !trust[1].Suspect() {
+		t.Errorf("the remaining backups are %v", trust)
+	}
+}

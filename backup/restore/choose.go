@@ -57,6 +57,7 @@ type chooser struct {
 	// It keeps these up to date even if it fails.
 	gaps   []model.ArchiveGap // that it or an earlier attempt has met with this source
 	chosen repository.Record  // by the last call of choose
+	trust  model.Trust        // in that
 }
 
 // archive returns the WAL that the recovery may follow.
@@ -208,7 +209,9 @@ func (c *chooser) choose(except []string) (repository.Record, model.TimelineHist
 			i = n
 		}
 	}
+	all[i].Suspicion = series.Backups[i].Suspicion
 	c.chosen = all[i]
+	c.trust = model.Judge(series.Backups)[i]
 	if c.bin == "" {
 		return all[i], history, nil
 	}
@@ -221,6 +224,7 @@ func (c *chooser) seriesOf(all []repository.Record) model.Series {
 	for i := range series.Backups {
 		b := &series.Backups[i]
 		*b = all[i].BaseBackup
+		b.Suspicion = cmp.Or(c.Backups.Suspicions[b.ID], b.Suspicion)
 		if slices.Contains(c.Backups.Bad, b.ID) && !b.Checked.Bad() {
 			b.Checked = model.Verdict{At: b.Finished, Reason: "it has failed a drill or restore"}
 		}

@@ -18,6 +18,7 @@ type restorer struct {
 	// What the attempts have found out:
 	findings   badBackups
 	incomplete *incompleteBackup // see lastResort
+	warning    string            // about the backup of the last, if that is suspect
 }
 
 // incompleteBackup is the first that a restore has given up because of lost blocks.
@@ -68,6 +69,10 @@ func (j *restorer) try(a *attempt, restore steps) error {
 	err := restore(a)
 
 	j.findings = append(j.findings, a.findings...)
+	j.warning = ""
+	if trust := a.chooser.trust; trust.Suspect() {
+		j.warning = "backup " + a.chooser.chosen.ID + " is " + trust.String()
+	}
 	if a.lostBlocks && j.incomplete == nil {
 		j.incomplete = &incompleteBackup{from: a.chooser.from, id: a.chooser.chosen.ID}
 	}
@@ -75,7 +80,7 @@ func (j *restorer) try(a *attempt, restore steps) error {
 }
 
 // fromEither calls restore for the repository of the goal and, if that fails, for the other one. Both are held to the
-// same Goal.Archived, so the result is the same. note explains what was passed over.
+// same Goal.Archived, so the result is the same. note explains what was passed over, and warns of a suspect backup.
 func (j *restorer) fromEither(ctx context.Context, restore steps) (note string, err error) {
 	from := source{Location: j.Location}
 	from.Pair, err = from.Open()
@@ -102,6 +107,9 @@ func (j *restorer) fromEither(ctx context.Context, restore steps) (note string, 
 	}
 	if len(j.findings) > 0 {
 		note = " (" + j.findings.describe() + ")" + note
+	}
+	if j.warning != "" {
+		note += " (" + j.warning + ")"
 	}
 	return note, nil
 }

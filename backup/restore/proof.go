@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -36,12 +37,30 @@ func (p replayer) checkDatabases(ctx context.Context, s *server, knownDamage str
 	}
 }
 
-// compare scrubs a recovered backup against one of the peers, and adds to the notes what that has left open. The
-// instance from which the backup was taken is the last choice, since it would lack the same data.
-func (p replayer) compare(ctx context.Context, s *server, peers []datacopy.Peer, notes []string) ([]string, error) {
-	if i := slices.IndexFunc(peers, func(peer datacopy.Peer) bool { return peer.Name != p.backup.Instance }); i >= 0 {
-		peers = peers[i : i+1]
+// witnessesOf returns the peers with which to compare b. One is enough if it has given b no unproven blocks. Otherwise
+// it may have the same damage, as may any copy of an instance that was found damaged.
+func witnessesOf(b model.BaseBackup, peers []datacopy.Peer) []datacopy.Peer {
+	for i, peer := range peers {
+		isSource := func(s model.BlockSource) bool { return s.Instance == peer.Name }
+		if b.Suspicion.IsZero() && !slices.ContainsFunc(b.UnprovenSources(), isSource) {
+			return peers[i : i+1]
+		}
 	}
+	return peers
+}
+
+// checkCleared returns an error if b may have damage that only a comparison shows, and that has not settled it.
+func checkCleared(b model.BaseBackup, found datacopy.Findings, peers int) error {
+	if !b.Suspicion.Hidden || b.Checked.Proven() || (found.Dispute == "" && len(found.Compared) == peers) {
+		return nil
+	}
+	return model.Errorf(model.CodeUnavailable, "backup %s stays suspect until it agrees with every instance: %s",
+		b.ID, cmp.Or(found.Dispute, found.Unchecked))
+}
+
+// compare scrubs a recovered backup against peers, and adds to the notes what that has left open.
+func (p replayer) compare(ctx context.Context, s *server, peers []datacopy.Peer, notes []string) ([]string, error) {
+	peers = witnessesOf(p.backup.BaseBackup, peers)
 	m := &datacopy.Meter{Report: p.report, Step: "comparing with the cluster"}
 	scrub := datacopy.Scrub{
 		Bin:      p.Bin,
@@ -70,7 +89,7 @@ func (p replayer) compare(ctx context.Context, s *server, peers []datacopy.Peer,
 	if found.Unchecked != "" {
 		notes = append(notes, found.Unchecked)
 	}
-	return notes, err
+	return notes, cmp.Or(err, checkCleared(p.backup.BaseBackup, found, len(peers)))
 }
 
 // withAllOpen calls do while the databases that admit no connections do. template0 has no data of its own and stays

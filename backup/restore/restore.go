@@ -47,6 +47,8 @@ type Goal struct {
 type KnownBackups struct {
 	Planned []string `json:"planned,omitempty"` // the one to try first in each repository
 	Bad     []string `json:"bad,omitempty"`     // their data has failed a check
+	// Suspicions has model.BaseBackup.Suspicion by the ID. The repository may lack some.
+	Suspicions map[string]model.Suspicion `json:"suspicions,omitempty"`
 }
 
 // Postgres describes the temporary server that replays WAL.

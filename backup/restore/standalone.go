@@ -141,8 +141,8 @@ func explainExtraction(err error) error {
 
 // warnings returns what is wrong with the backup that was chosen, and with those that were passed over for it.
 func (j *restorer) warnings(r route, files baseFiles) (all []string) {
-	if damage := r.backup.Damage; damage != "" {
-		all = append(all, "the backup has an "+damage)
+	if j.warning != "" {
+		all = append(all, j.warning)
 	}
 	for _, f := range j.findings {
 		all = append(all, "backup "+f.Backup+" is bad: "+f.Reason)

@@ -167,7 +167,8 @@ func printPeriods(w io.Writer, all []api.BackupSeries) {
 func printBackups(w io.Writer, all []api.BackupSeries, longTerm map[string]model.LongTerm) {
 	fmt.Fprintln(w, "ID\tRESTORABLE FROM\tLSN\tTIMELINE\tVERSION\tSIZE\tREAD\tSTORED\tINSTANCE\tVERDICT")
 	for _, e := range slices.Backward(all) {
-		for _, b := range e.Backups {
+		for i, trust := range model.Judge(e.Backups) {
+			b := e.Backups[i]
 			if e.Branch != nil && !slices.Contains(e.Branch.Backups, b.ID) { // it shares that one with its series
 				continue
 			}
@@ -182,7 +183,7 @@ func printBackups(w io.Writer, all []api.BackupSeries, longTerm map[string]model
 
 			fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%d\t%s\t%s\t%s\t%s\t%s\n", b.ID, from, b.End, b.Timeline, e.Version,
 				model.FormatBytes(b.Size), model.FormatBytes(cmp.Or(b.Read, b.Size)), model.FormatBytes(b.Stored),
-				b.Instance, untrusted.Line(b.Verdict().String()))
+				b.Instance, untrusted.Line(trust.String()))
 		}
 
 		for _, d := range e.Dumps {

@@ -6,7 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
+	"reflect"
 	"strings"
 	"syscall"
 	"testing"
@@ -112,7 +112,7 @@ func (s *backupStory) checkListAfterCancel(repository string) {
 	mustChange(s.t, "operation", "cancel", id)
 	eventually(s.t, "the list follows the repository", func() (bool, string) {
 		now := s.backups().Backups
-		return slices.Equal(now, before[1:]), fmt.Sprint(now)
+		return reflect.DeepEqual(now, before[1:]), fmt.Sprint(now)
 	})
 }
 

@@ -212,6 +212,7 @@ func (r *recoveryRound) checkRepaired() {
 	if out, err := r.inTurn("scrub", r.name); err != nil {
 		r.t.Errorf("a scrub fails after the repair:\n%s", out)
 	}
+	awaitSoundBackups(r.t, r.name)
 	r.checkStandbys()
 }
 
@@ -259,7 +260,7 @@ func (r *recoveryRound) backUpDamagedStandby(shape damageShape) {
 	victim := r.damageInstance(shape, table, false)
 	for range fewBackups {
 		b := r.backUp()
-		if b.Instance == victim.Name {
+		if model.HasSource(b.Sources, victim.Incarnation) {
 			r.harmed = append(r.harmed, b.ID)
 		}
 		r.passesDrill(b)

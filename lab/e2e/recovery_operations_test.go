@@ -39,7 +39,7 @@ var (
 )
 
 var recoveryOperations = slices.Concat(
-	routineOperations, diskOperations, ddlOperations(), damageOperations(), incrementOperations)
+	routineOperations, diskOperations, ddlOperations(), damageOperations(), incrementOperations, inheritanceOperations())
 
 var routineOperations = []recoveryOperation{
 	{name: "idle", weight: 1, lure: 2, run: func(*rr) { time.Sleep(6 * time.Second) }},
@@ -337,6 +337,7 @@ func (r *recoveryRound) damage() {
 		return err == nil, out
 	})
 	r.calm()
+	awaitSoundBackups(r.t, r.name)
 	waitForResult(r.t, r.ledger.target(), "select count(*) from bulk", "1000")
 }
 

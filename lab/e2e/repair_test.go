@@ -1,9 +1,11 @@
 package e2e
 
 import (
+	"slices"
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 )
 
@@ -155,6 +157,65 @@ func TestDamagedSingleInstance(t *testing.T) {
 	mustRun(t, "instance", "move", primary, "--to-host", other, "--yes")
 	waitForEvent(t, s.name, "was built from backup "+good.ID)
 	s.awaitRepairs(1)
+}
+
+// awaitSoundBackups waits until the newest backup in each repository of a cluster is sound, and no other is running.
+func awaitSoundBackups(t *testing.T, cluster string) (list api.Backups) {
+	t.Helper()
+	eventually(t, "the newest backups are sound", func() (bool, string) {
+		list = readBackups(t, cluster)
+		all := [][]model.BaseBackup{list.Backups}
+		if list.SecondRepository != nil {
+			all = append(all, list.SecondRepository.Backups)
+		}
+		endsSuspect := func(backups []model.BaseBackup) bool {
+			return len(backups) > 0 && list.Suspects[backups[len(backups)-1].ID] != ""
+		}
+		return list.Operations == nil && !slices.ContainsFunc(all, endsSuspect), toJSON(list)
+	})
+	return list
+}
+
+// A standby loses a page unnoticed. A backup reads it, and one from the intact instance inherits it.
+func TestRestoreAvoidsInheritedDamage(t *testing.T) {
+	rareCase(t, "backup")
+
+	repository := archiveDir(t)
+	s := newBackupStory(t, "heir", "15", "maxDataLoss: 5s, repository: "+repository)
+	s.freezeBulk()
+	proven := s.backUp()
+	mustRun(t, "backup", "verify", s.name)
+
+	victim := standbysOf(t, s.name)[0].Name
+	file := s.query(dsn(t, s.name), "pg_relation_filepath('bulk')")
+	if err := zeroed.inflict(directoryFiles(dataDirOf(t, s.name, victim)), file, nil); err != nil {
+		t.Fatal(err)
+	}
+	first := s.backUp("--full")
+	mustRun(t, "switchover", s.name, "--yes")
+	waitHealthy(t, s.name, 1)
+	heir := s.backUp()
+	if first.Instance != victim || heir.Instance == victim || heir.FullReadReason != "" {
+		t.Fatalf("%+v does not inherit from %s by way of %+v", heir, victim, first)
+	}
+	moment := s.commitUpTo(10)
+
+	mustRun(t, "backup", "scrub", s.name, "--wait=false")
+	waitForEvent(t, s.name, victim+" is damaged", "is blank")
+	s.awaitRepairs(2)
+	awaitSoundBackups(t, s.name)
+	suspicion := "suspect: it has blocks of " + victim
+	wantOutput(t, mustRun(t, "backup", "list", s.name), suspicion)
+
+	target := moment.Format(time.RFC3339Nano)
+	out := mustRun(t, "undo", s.name, "--database", "app", "--table", "public.bulk", "--to-time", target)
+	wantOutput(t, out, "backup "+proven.ID, "1000 rows")
+	wantOutput(t, mustRun(t, "backup", "extract", repository, s.name, t.TempDir(), "--to-time", target),
+		"extracted backup "+proven.ID)
+
+	out = mustRun(t, "clone", s.name, "copy", "--backup", heir.ID)
+	wantOutput(t, out, "which is "+suspicion, "backup "+heir.ID+" is "+suspicion)
+	wantOutput(t, mustFail(t, "", "backup", "verify", s.name, heir.ID), "is blank")
 }
 
 func TestRebuildDuringPendingUpgrade(t *testing.T) {

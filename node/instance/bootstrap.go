@@ -113,7 +113,7 @@ func (s *bootstrapSteps) clone(ctx context.Context, task node.Task) error {
 	s.secrets.prepareLogin(ctx, address, source.Port)
 	damaged := damagedSource(&task, address)
 	if damaged != nil && s.pg.CopySource() == "" && s.failedRebuilds < maxRebuilds {
-		if backups := task.Cluster.RepairSources(task.View.Members); len(backups) > 0 {
+		if backups := task.Cluster.RepairSources(); len(backups) > 0 {
 			return s.rebuild(ctx, task, backups[s.failedRebuilds%len(backups)])
 		}
 	}

@@ -222,7 +222,9 @@ func (a *Agent) prepareRestore(
 		Settled:     covered || (flushErr == nil && lastWALOf(state, origin).running),
 		OtherForWAL: origin.FallbackBackup == "",
 	}
+	goal.Backups.Suspicions = map[string]model.Suspicion{}
 	for _, e := range sources {
+		maps.Copy(goal.Backups.Suspicions, repository.Suspicions(e.Backups))
 		goal.Backups.Bad = append(goal.Backups.Bad, failedChecks(e.Backups)...)
 		if id := neededBackup(e.Series, origin); id != "" {
 			goal.Backups.Planned = append(goal.Backups.Planned, id)

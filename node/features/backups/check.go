@@ -77,6 +77,7 @@ func (w *watcher) verify(ctx context.Context, failing bool) error {
 	w.named = w.namedAsDamaged()
 	inputs := service.Version(backupIDs(series.Backups), accessChanged, failing,
 		len(w.cluster.Status.Data.Unarchived), w.named, checkTimes(series.Backups),
+		len(repository.Suspicions(series.Backups)),
 		series.Files.Damaged, series.Files.Packs.Repaired, series.Files.Flaws,
 		w.repository.State.Last[model.OpBackup].Failures)
 	full := hasSubject && (inputs != w.inputs || clock.SinceBoot() >= w.fullDue)

@@ -13,7 +13,8 @@ import (
 type choice struct {
 	model.SeriesEntry
 	backup   model.BaseBackup
-	unproven bool // the archive is not known to reach the target
+	trust    model.Trust // in that
+	unproven bool        // the archive is not known to reach the target
 
 	fallback       model.Repository // of its mirror, if it has one
 	fallbackBackup string           // ID; empty if the mirror is not known to reach the target
@@ -54,6 +55,7 @@ func chooseIntact(all []model.SeriesEntry, target model.Clone) (choice, error) {
 			WithHint("see pgctl backup list %s", target.Cluster)
 	}
 
+	trust := trustIn(all)
 	var found []choice
 	for i, e := range history {
 		if i > 0 && !target.HasTarget() && !e.Mirrors(history[0]) {
@@ -67,14 +69,15 @@ func chooseIntact(all []model.SeriesEntry, target model.Clone) (choice, error) {
 			proven = true
 		}
 		if i, err := e.Choose(target); reached && err == nil {
-			found = append(found, choice{SeriesEntry: e, backup: e.Backups[i], unproven: !proven})
+			b := e.Backups[i]
+			found = append(found, choice{SeriesEntry: e, backup: b, trust: trust[b.ID], unproven: !proven})
 		}
 	}
 	if len(found) == 0 {
 		return choice{}, unreachable(history, target)
 	}
 
-	chosen := found[max(0, slices.IndexFunc(found, func(c choice) bool { return !c.unproven }))]
+	chosen := bestOf(found)
 	if at := slices.IndexFunc(all, chosen.Mirrors); at >= 0 {
 		chosen.fallback = all[at].Repository
 	}
@@ -82,6 +85,19 @@ func chooseIntact(all []model.SeriesEntry, target model.Clone) (choice, error) {
 		chosen.fallbackBackup = found[at].backup.ID
 	}
 	return chosen, nil
+}
+
+// bestOf returns the first choice that is known to reach the target, or else the first. If its backup is suspect,
+// another repository may have a better one of the same data.
+func bestOf(found []choice) choice {
+	best := found[max(0, slices.IndexFunc(found, func(c choice) bool { return !c.unproven }))]
+	for _, c := range found {
+		isRival := best.trust.Suspect() && c.UID == best.UID && c.unproven == best.unproven
+		if isRival && c.trust.Compare(best.trust, c.backup.Finished.Compare(best.backup.Finished)) < 0 {
+			best = c
+		}
+	}
+	return best
 }
 
 // trusting returns e without what drills and restores have found in the backup that a user has named. A flawed file
@@ -237,8 +253,8 @@ func (c choice) use(origin *model.Origin) string {
 	}
 	if v := c.backup.Verdict(); v.Bad() {
 		text += ", which is " + v.String()
-	} else if c.backup.Damage != "" {
-		text += ", which has an " + c.backup.Damage
+	} else if c.trust.Suspect() {
+		text += ", which is " + c.trust.String()
 	}
 	if c.backup.Detached {
 		return text + ") as of its end at " + formatTime(c.backup.Finished) + ", since the later WAL has expired"

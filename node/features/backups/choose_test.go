@@ -82,7 +82,7 @@ func TestChooseAmongAllSeries(t *testing.T) {
 		"unusable backup":   {damaged, at(5), "backup a02 "},
 		"failed drill":      {drilled, at(5), "a table is missing (to try it all the same, add --backup a02)"},
 		"bad but named":     {drilled, model.Clone{Backup: "a02"}, "which is bad: a table is missing"},
-		"damage after gap":  {scarred, model.Clone{}, "backup a06 of shop (0 B, which has an invalid checksum)"},
+		"damage after gap":  {scarred, model.Clone{}, "a06 of shop (0 B, which is suspect: it has an invalid checksum)"},
 		"no backup yet":     {append(history{seriesOfDays("d", "", 25)}, all[2]), model.Clone{}, "reaches its latest data"},
 		"nothing":           {nil, at(5), "no usable backup"},
 	} {
@@ -146,6 +146,36 @@ func TestRetentionOfEarlierSeries(t *testing.T) {
 			(expired && next.Expiry.Through != e.Backups[gone-1].ID) {
 			t.Errorf("%s: %q remain with %+v (%t), want %q", name, got, next.Expiry, expired, c.want)
 		}
+	}
+}
+
+func TestSoundBackupInEitherRepository(t *testing.T) {
+	suspicion := model.Suspicion{Reason: "x", Hidden: true}
+	first, second := seriesOfDays("a", "", 9, 4, 6), seriesOfDays("a", "", 9, 2, 7)
+	first.RepositoryName = model.FirstRepository
+	second.RepositoryName = model.SecondRepository
+	first.Backups[0].Suspicion = suspicion
+	first.Backups[1].Suspicion = suspicion
+	second.Backups[1].Suspicion = suspicion
+	expect := func(want string) {
+		t.Helper()
+		chosen, err := choose([]model.SeriesEntry{first, second}, model.Clone{})
+		if plan := chosen.use(&model.Origin{}); err != nil || !strings.Contains(plan, want) {
+			t.Errorf("the plan is %q, %v; want %q", plan, err, want)
+		}
+	}
+
+	expect("backup a02")
+	second.Backups[0].Suspicion = suspicion
+	expect("which is suspect: x")
+}
+
+func TestEarlierSeriesKeepsSoundBackup(t *testing.T) {
+	old := seriesOfDays("a", model.EndedByUpgrade, 18, 2, 8, 14)
+	old.Backups[2].Suspicion.Reason = "x"
+	r := retention{history: []model.SeriesEntry{seriesOfDays("b", "", 29, 20), old}, policy: model.Backup{Keep: 2}}
+	if next, _ := r.expire(old, onDay(30)); !slices.Equal(backupIDs(next.Backups), []string{"a08", "a14"}) {
+		t.Errorf("%v remain", backupIDs(next.Backups))
 	}
 }
 

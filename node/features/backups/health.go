@@ -117,8 +117,8 @@ func describeBackups(r model.ClusterRepository, windows []model.RecoveryWindow, 
 	}
 	newest := state.Backups[len(state.Backups)-1]
 	text += ", last backup " + newest.ID
-	if newest.Verdict().Bad() {
-		text += " (bad)"
+	if trust := state.NewestTrust(); !trust.Sound() {
+		text += " (" + trust.State() + ")"
 	}
 	text += ", "
 	if n := len(state.Dumps); n > 0 {

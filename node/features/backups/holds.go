@@ -11,10 +11,11 @@ import (
 )
 
 // neededBackup returns the ID of the backup of s from which origin is restored, or "". That of the plan remains so
-// while it leads to the target: a later one would have to be held as well.
+// while it is sound and leads to the target: a later one would have to be held as well.
 func neededBackup(s model.Series, origin *model.Origin) string {
-	for _, b := range s.Backups {
-		if (b.ID == origin.Backup || b.ID == origin.FallbackBackup) && s.Leads(b, origin.Clone) {
+	for i, trust := range model.Judge(s.Backups) {
+		b := s.Backups[i]
+		if (b.ID == origin.Backup || b.ID == origin.FallbackBackup) && trust.Sound() && s.Leads(b, origin.Clone) {
 			return b.ID
 		}
 	}

@@ -14,21 +14,25 @@ func TestLatestDoubt(t *testing.T) {
 	for name, c := range map[string]struct {
 		verdict model.Verdict // on the first backup
 		gaps    []model.ArchiveGap
-		scrub   *model.Scrub
-		want    time.Time
+		scrub   model.Scrub
+		from    model.Incarnation
+		want    string
 	}{
-		"all is well":        {verdict: model.Verdict{At: later}, scrub: &model.Scrub{Finished: later}},
-		"a bad ancestor":     {verdict: model.Verdict{At: later, Reason: "bad"}, want: repository.Began(first)},
-		"a gap between them": {gaps: []model.ArchiveGap{{From: 150, Until: 200}}, want: repository.Began(first)},
-		"a gap after both":   {gaps: []model.ArchiveGap{{From: 250, Until: 300}}, want: repository.Began(second)},
-		"a damaged instance": {scrub: &model.Scrub{Finished: later, Damage: "a stale page"}, want: later},
-		"a dispute":          {scrub: &model.Scrub{Finished: later, Dispute: "a missing page"}, want: later},
-		"a repair":           {scrub: &model.Scrub{Finished: later, Repairs: 2}, want: later},
+		"all is well":        {verdict: model.Verdict{At: later}},
+		"a bad ancestor":     {verdict: model.Verdict{At: later, Reason: "bad"}, from: "a", want: first},
+		"and another source": {verdict: model.Verdict{At: later, Reason: "bad"}, from: "b", want: second},
+		"a gap between them": {gaps: []model.ArchiveGap{{From: 150, Until: 200}}, want: first},
+		"a gap after both":   {gaps: []model.ArchiveGap{{From: 250, Until: 300}}, want: second},
+		"a damaged source":   {scrub: model.Scrub{Incarnation: "a", Damage: "a stale page"}, want: second},
+		"a dispute":          {scrub: model.Scrub{Incarnation: "a", Dispute: "a missing page"}, want: second},
+		"damage elsewhere":   {scrub: model.Scrub{Incarnation: "b", Damage: "a stale page"}},
 	} {
-		var s model.BackupState
-		s.Backups = []model.BaseBackup{{ID: first, Start: 100, Checked: c.verdict}, {ID: second, Start: 200}}
-		s.Gaps = c.gaps
-		if got := latestDoubt(s, []model.Instance{{Scrub: c.scrub}}); !got.Until.Equal(c.want) {
+		sources := []model.BlockSource{{Incarnation: "a"}}
+		s := model.BackupState{Gaps: c.gaps, Backups: []model.BaseBackup{
+			{ID: first, Start: 100, Sources: sources, Checked: c.verdict}, {ID: second, Start: 200, Sources: sources},
+		}}
+		s, _ = s.WithScrub("shop-0", c.scrub)
+		if got := latestDoubt(s, c.from, later); !got.Until.Equal(repository.Began(c.want)) {
 			t.Errorf("%s: got %+v, want %s", name, got, c.want)
 		}
 	}

@@ -95,8 +95,9 @@ func withOutcome(s model.BackupState, op model.Operation, now time.Time) model.B
 	case model.OpCanceled: // it says nothing about the backups, but the schedule must not start it again at once
 		next = last
 		broken := op.Kind == model.OpBackup && model.Series{Backups: s.Backups, Gaps: s.Gaps}.Broken() != ""
+		suspect := op.Kind == model.OpBackup && s.NewestTrust().Suspect()
 		next.Finished = now
-		if last.Finished.IsZero() || !last.Retry.IsZero() || broken || op.Mode == model.ModeExtra {
+		if last.Finished.IsZero() || !last.Retry.IsZero() || broken || suspect || op.Mode == model.ModeExtra {
 			next.Retry = now.Add(lastRetry)
 		}
 	default:

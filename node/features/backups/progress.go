@@ -1,6 +1,7 @@
 package backups
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -124,6 +125,7 @@ func keepDamage(listed, known []model.BaseBackup) (all []model.BaseBackup) {
 
 		next.Detached = k.Detached || b.Detached
 		next.Checked = k.Checked.Or(b.Checked)
+		next.Suspicion = cmp.Or(k.Suspicion, b.Suspicion)
 		next.RestoreFailed = clock.Later(k.RestoreFailed, b.RestoreFailed)
 		all = append(all, next)
 	}

@@ -1,7 +1,7 @@
 package backups
 
 import (
-	"slices"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -67,7 +67,7 @@ func TestKeepDamage(t *testing.T) {
 	known := []model.BaseBackup{{ID: "expired"}, {ID: "damaged", Unusable: "x", BadFile: "f"}, {ID: "locked", Size: 1}}
 	listed := []model.BaseBackup{{ID: "damaged"}, {ID: "locked", Unusable: "key"}, {ID: "odd", Unusable: "y"}, {ID: "new"}}
 	want := []model.BaseBackup{known[1], {ID: "locked", Size: 1, Unusable: "key"}, {ID: "new"}}
-	if got := keepDamage(listed, known); !slices.Equal(got, want) {
+	if got := keepDamage(listed, known); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v", got)
 	}
 }

@@ -110,7 +110,8 @@ func (r retention) expire(e model.SeriesEntry, now time.Time) (model.SeriesEntry
 func isEvidence(e model.SeriesEntry) bool { return e.IsSetAside() || e.Foreign != nil }
 
 // passed returns how many of the oldest backups of e the retention has passed, and the hold of the history's last
-// proven backup if it has passed that. While the hold includes WAL, the count ends before it.
+// proven backup if it has passed that. While the hold includes WAL, the count ends before it. So it does
+// before the sound backup that stands in for a suspect one which stays.
 func (r retention) passed(e model.SeriesEntry, now time.Time) (n int, holds []model.Hold) {
 	if !r.until.IsZero() && now.After(r.until) {
 		return len(e.Backups), nil
@@ -132,6 +133,14 @@ func (r retention) passed(e model.SeriesEntry, now time.Time) (n int, holds []mo
 			if holds[0].WAL {
 				break
 			}
+		}
+	}
+
+	standIns := e.StandIns()
+	for _, b := range e.Backups[n:] {
+		isStandIn := func(other model.BaseBackup) bool { return other.ID == standIns[b.ID] }
+		if at := slices.IndexFunc(e.Backups[:n], isStandIn); at >= 0 {
+			return at, holds
 		}
 	}
 	return n, holds

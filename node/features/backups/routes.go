@@ -89,6 +89,7 @@ func (h handlers) list(w http.ResponseWriter, r *http.Request, view server.View)
 
 	out := api.Backups{Meta: view.Meta, Earlier: describeSeries(view.State, s.earlier())}
 	out.Verdicts = verdictsOf(s.history)
+	out.Suspects = suspectsOf(s.history)
 	out.LongTerm = longTermOf(view.State, s.history)
 	if s.cluster != nil {
 		out.Instances = instanceVerdicts(view.State, s.cluster.Name)

@@ -24,6 +24,8 @@ const (
 	abandonAfter = 30 * time.Second
 	// maxLag is how many bytes a standby may lag and still be backed up.
 	maxLag = 64 << 20
+	// suspectInterval is how often the heartbeats are searched for an instance whose backup can replace a suspect one.
+	suspectInterval = 2 * time.Second
 )
 
 // scheduledKinds begins with the most important.
@@ -192,6 +194,10 @@ func (v view) decideStart() (op model.Operation, again time.Duration) {
 // dueIn returns the most important operation that the schedules of r call for.
 func (v view) dueIn(r model.ClusterRepository) (op model.Operation, again time.Duration) {
 	again = maxScheduleDelay
+	if r.State.NewestTrust().Suspect() {
+		again = suspectInterval
+	}
+
 	for _, kind := range scheduledKinds {
 		due, scheduled := v.nextTime(r, kind)
 		if !scheduled || !isRunning(v.cluster) {
@@ -210,11 +216,24 @@ func (v view) dueIn(r model.ClusterRepository) (op model.Operation, again time.D
 // repeatsExtra reports whether a backup is due only because an extra one has failed or was canceled.
 func (v view) repeatsExtra(r model.ClusterRepository) bool {
 	regular := r.State.Last[model.OpBackup].Regular
-	if regular.IsZero() || r.Series().Broken() != "" {
+	if regular.IsZero() || v.needsBackup(r) {
 		return false
 	}
 	due, err := manifest.NextTime(cmp.Or(r.Spec.Schedule, defaultSchedule), regular)
 	return err == nil && due.After(v.now)
+}
+
+// needsBackup reports whether the newest backup in r does not lead to the present, or is suspect while the next would
+// be sound.
+func (v view) needsBackup(r model.ClusterRepository) bool {
+	if r.Series().Broken() != "" {
+		return true
+	}
+
+	next := v.chooseInstance(r, model.Operation{Kind: model.OpBackup})
+	return slices.ContainsFunc(v.live, func(l api.LiveStatus) bool {
+		return l.Instance == next && !v.damaged[next] && r.State.CanReplaceSuspect(l.Incarnation, v.now)
+	})
 }
 
 // start returns a new operation with its instance, or the zero value if it must wait.
@@ -294,7 +313,7 @@ func (v view) nextTime(r model.ClusterRepository, kind model.OperationKind) (due
 		return v.now, schedule != ""
 	}
 
-	if kind == model.OpBackup && last.Retry.IsZero() && r.Series().Broken() != "" {
+	if kind == model.OpBackup && last.Retry.IsZero() && v.needsBackup(r) {
 		// The pause keeps a repository that loses files from being busy with backups all the time.
 		last.Retry = last.Finished.Add(max(firstRetry, last.Duration()))
 	}
@@ -310,13 +329,13 @@ func (v view) nextTime(r model.ClusterRepository, kind model.OperationKind) (due
 //
 // The first backup comes from the primary, and so does the one after a failure or a gap: a standby's begins at its last
 // restartpoint, which may precede the archived WAL. So does the dump after a failure, which on a standby is usually a
-// conflict with recovery. An instance whose last backup has failed its drill is backed up only if no other can be.
+// conflict with recovery. An instance whose blocks have failed their last drill is backed up only if no other can be.
 // An extra backup comes from the primary too, or the WAL since that restartpoint would remain to be replayed.
 func (v view) chooseInstance(r model.ClusterRepository, op model.Operation) string {
 	kind := op.Kind
 	var bad map[string]time.Time
 	if kind == model.OpBackup {
-		bad = badSources(v.cluster)
+		bad = badSources(v.cluster, v.live)
 	}
 
 	var primary, standby string

@@ -44,8 +44,13 @@ func TestDecide(t *testing.T) {
 	gap := func(*view) {
 		state.Gaps = []model.ArchiveGap{{Until: 1, Reason: "x is missing"}}
 	}
-	failDrill := func(instance string) {
-		bad := model.BaseBackup{Instance: instance, Finished: backedUp}
+	suspect := func(v *view) {
+		state.Backups[0].Sources = []model.BlockSource{{Incarnation: "shop-1"}}
+		state, _ = state.WithScrub("shop-1", model.Scrub{Incarnation: "shop-1", Damage: "x"})
+		v.damaged = map[string]bool{"shop-1": true}
+	}
+	failDrill := func(source model.Incarnation) {
+		bad := model.BaseBackup{Sources: []model.BlockSource{{Incarnation: source}}, Finished: backedUp}
 		bad.Checked = model.Verdict{At: backedUp.Add(time.Duration(len(state.Backups))), Reason: "x"}
 		state.Backups = append(state.Backups, bad)
 	}
@@ -81,6 +86,9 @@ func TestDecide(t *testing.T) {
 		"gap, canceled backup":   {func(v *view) { gap(v); cancel(v) }, ""},
 		"gap before the backup":  {func(v *view) { gap(v); state.Backups[0].Start = 1 }, ""},
 		"unusable backup":        {func(*view) { state.Backups[0].Unusable = "x" }, "backup on shop-0"},
+		"suspect backup":         {suspect, "backup on shop-0"},
+		"suspect, canceled":      {func(v *view) { suspect(v); cancel(v) }, ""},
+		"no intact source":       {func(v *view) { suspect(v); v.damaged["shop-0"] = true }, ""},
 		"bad from the standby":   {func(*view) { failDrill("shop-1") }, "backup on shop-0"},
 		"bad from the primary":   {func(*view) { failDrill("shop-0") }, "backup on shop-1"},
 		"bad from both":          {func(*view) { failDrill("shop-1"); failDrill("shop-0") }, "backup on shop-1"},
@@ -130,6 +138,8 @@ func TestDecide(t *testing.T) {
 			},
 			now: backedUp.Add(10 * time.Minute), observing: time.Hour,
 		}
+		v.live[0].Incarnation = "shop-0"
+		v.live[1].Incarnation = "shop-1"
 		state = model.BackupState{
 			Backups: []model.BaseBackup{{Finished: backedUp}},
 			Last:    map[model.OperationKind]model.BackupOutcome{model.OpBackup: {Finished: backedUp}},

@@ -28,7 +28,7 @@ import (
 
 const (
 	// maxListed keeps the backup state well below the size of a Raft entry. Older backups remain in the repository.
-	maxListed = 2000
+	maxListed = 1500
 	// settleTime is how long after a failure an agent has seen the shutdown or change of role that caused it.
 	settleTime = time.Second
 )
@@ -361,6 +361,7 @@ func (t *attempt) execute(ctx context.Context) (repository.CatalogUpdate, error)
 		goal := restore.Goal{
 			Location: at, Target: model.Clone{Cluster: t.cluster.Name}, Archived: t.repository.State.Archived,
 		}
+		goal.Backups.Suspicions = repository.Suspicions(stored.Repository(t.repository.Name).State.Backups)
 		return t.runChild(ctx, pg, restore.Drill{
 			Goal: goal, Postgres: replayServer(&t.cluster, pg), BesideClones: t.besideThinClones(), Peers: t.drillPeers(pg),
 			Backup: cmp.Or(t.op.Target, drillTarget(stored.Repository(t.repository.Name).Series())),
@@ -423,6 +424,7 @@ func (t *attempt) create(
 	request := repository.Create{
 		Location:      at,
 		Instance:      t.instance.Name,
+		Incarnation:   t.instance.Incarnation,
 		Conninfo:      config.GoConninfo(self),
 		Superuser:     superuser,
 		DataDir:       pg.PGData(),
@@ -436,10 +438,8 @@ func (t *attempt) create(
 	}
 
 	stored, _ := t.Store.State().Cluster(t.cluster.Name)
-	if all := t.repository.State.Backups; len(all) > 0 && all[len(all)-1].Checked.Bad() {
-		request.Full = true
-	}
-	request.Doubt = latestDoubt(t.repository.State, slices.Collect(t.Store.State().Instances(t.cluster.Name)))
+	instances := slices.Collect(t.Store.State().Instances(t.cluster.Name))
+	request = withLineage(request, stored.Repository(t.repository.Name), instances)
 	if others := stored.OtherRepository(t.repository.Name).State.Backups; len(others) > 0 {
 		request.After = others[len(others)-1].ID
 	}
@@ -485,8 +485,9 @@ func (t *attempt) expire(
 
 	expire := repository.Expire{
 		Location: at, Policy: t.repository.Spec, KeepWAL: keepWAL, Gaps: latest.Gaps,
-		Checked:  repository.Checked(latest.Backups),
-		Restores: append(restoreHolds(state, stored.Name, latest), salvageHolds(latest.Backups)...),
+		Checked:    repository.Checked(latest.Backups),
+		Suspicions: repository.Suspicions(latest.Backups),
+		Restores:   append(restoreHolds(state, stored.Name, latest), salvageHolds(latest.Backups)...),
 	}
 	for _, b := range latest.Backups {
 		if b.Unusable != "" {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/backup/repository"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/server"
@@ -138,33 +139,55 @@ func checkTimes(backups []model.BaseBackup) (times []int64) {
 	return times
 }
 
-// badSources returns the instances whose last backup to be checked was bad, each with the time of that check.
-func badSources(c *model.Cluster) map[string]time.Time {
-	last := map[string]model.BaseBackup{}
+// badSources returns the instances whose blocks were last checked in a bad backup, each with the time of that check.
+func badSources(c *model.Cluster, live []api.LiveStatus) map[string]time.Time {
+	last := map[model.Incarnation]model.BaseBackup{}
 	for _, r := range c.Repositories() {
 		for _, b := range r.State.Backups {
-			if !b.Checked.At.IsZero() && b.ID >= last[b.Instance].ID {
-				last[b.Instance] = b
+			for _, s := range b.UnprovenSources() {
+				if !b.Checked.At.IsZero() && b.ID >= last[s.Incarnation].ID {
+					last[s.Incarnation] = b
+				}
 			}
 		}
 	}
 
 	bad := map[string]time.Time{}
-	for instance, b := range last {
-		if b.Checked.Bad() {
-			bad[instance] = b.Checked.At
+	for _, l := range live {
+		if b := last[l.Incarnation]; b.Checked.Bad() {
+			bad[l.Instance] = b.Checked.At
 		}
 	}
 	return bad
 }
 
+// trustIn returns the trust in the backups of a history, by their IDs.
+func trustIn(history []model.SeriesEntry) map[string]model.Trust {
+	all := map[string]model.Trust{}
+	for _, e := range slices.Backward(history) {
+		for i, trust := range model.Judge(e.Backups) {
+			all[e.Backups[i].ID] = trust
+		}
+	}
+	return all
+}
+
+// suspectsOf returns why backups of a history are suspect, by their IDs.
+func suspectsOf(history []model.SeriesEntry) map[string]string {
+	reasons := map[string]string{}
+	for id, trust := range trustIn(history) {
+		if trust.Suspect() {
+			reasons[id] = trust.Suspicion.Reason
+		}
+	}
+	return reasons
+}
+
 // verdictsOf returns the verdicts of the backups in a history, by their IDs.
 func verdictsOf(history []model.SeriesEntry) map[string]model.Verdict {
 	verdicts := map[string]model.Verdict{}
-	for _, e := range slices.Backward(history) {
-		for _, b := range e.Backups {
-			verdicts[b.ID] = b.Verdict()
-		}
+	for id, trust := range trustIn(history) {
+		verdicts[id] = trust.Verdict
 	}
 	return verdicts
 }

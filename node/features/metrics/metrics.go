@@ -403,11 +403,11 @@ func addBackups(b *batch, r model.ClusterRepository, windows []model.RecoveryWin
 		addFileChecks(b, state.Files, l)
 
 		counts := map[string]float64{}
-		for _, backup := range state.Backups {
-			counts[backup.Verdict().State()]++
+		for _, trust := range model.Judge(state.Backups) {
+			counts[trust.State()]++
 		}
-		for _, verdict := range []string{"unproven", "proven", "bad"} {
-			b.gauge("cluster_backup_verdicts", "Base backups that are unproven, proven or bad.", counts[verdict],
+		for _, verdict := range []string{"unproven", "proven", "suspect", "bad"} {
+			b.gauge("cluster_backup_verdicts", "Base backups that are unproven, proven, suspect or bad.", counts[verdict],
 				l.with("verdict", verdict))
 		}
 	}

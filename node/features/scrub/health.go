@@ -74,7 +74,7 @@ func checkDamage(h *health.Check, i *model.Instance, all []model.Instance) {
 	noneIntact := !slices.ContainsFunc(all, func(other model.Instance) bool { return !other.Damaged() })
 	mayTakeOver := func(other model.Instance) bool { return other.Name != i.Name && isPromotable(h.Cluster, other) }
 	switch {
-	case noneIntact && len(h.Cluster.RepairSources(all)) == 0:
+	case noneIntact && len(h.Cluster.RepairSources()) == 0:
 		p.Hint = "no instance is intact, and no intact backup leads to the present; restore an earlier time, or drop " +
 			"the relation and scrub again"
 		p.NeedsOperator = true

@@ -114,13 +114,14 @@ func (v view) investigate() action {
 	return action{}
 }
 
-// hasBadBackup reports whether the data of a backup of i has failed a drill or restore since i was last read.
+// hasBadBackup reports whether a backup with blocks of i has failed a drill or restore since i was last read.
 func (v view) hasBadBackup(i model.Instance) bool {
 	read := cmp.Or(i.Scrub, &model.Scrub{}).Finished
 	for _, r := range v.cluster.Repositories() {
 		for _, b := range r.State.Backups {
 			// The time is that of another host. While it lies ahead, no scrub would count.
-			if at := b.Checked.At; b.Instance == i.Name && b.Checked.Bad() && at.After(read) && !at.After(v.now) {
+			isNews := b.Checked.Bad() && b.Checked.At.After(read) && !b.Checked.At.After(v.now)
+			if isNews && model.HasSource(b.UnprovenSources(), i.Incarnation) {
 				return true
 			}
 		}
@@ -214,7 +215,7 @@ func (v view) buildSuccessor(primary model.Instance) action {
 	readable := func(s model.RepairSource) bool {
 		return api.Unverified(v.cluster.Repository(s.Repository), primary.Incarnation, v.live) == ""
 	}
-	if !slices.ContainsFunc(v.cluster.RepairSources(v.instances), readable) {
+	if !slices.ContainsFunc(v.cluster.RepairSources(), readable) {
 		return action{}
 	}
 

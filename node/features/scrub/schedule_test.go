@@ -33,7 +33,8 @@ func TestDecide(t *testing.T) {
 	}
 	good := model.BaseBackup{Instance: "b"}
 	failedAt := func(d time.Duration) model.BaseBackup {
-		return model.BaseBackup{Instance: "b", Checked: model.Verdict{At: now.Add(d), Reason: "!"}}
+		sources := []model.BlockSource{{Incarnation: "a", Proven: true}, {Incarnation: "b"}, {Incarnation: "gone"}}
+		return model.BaseBackup{Sources: sources, Checked: model.Verdict{At: now.Add(d), Reason: "!"}}
 	}
 	down := func(v *view) { v.running["c"] = false }
 	gone := func(v *view) { v.goneHosts = map[string]bool{"c": true} }

@@ -34,11 +34,14 @@ function verdictBadge({ at = "", reason = "" }) {
   return at ? badge(`Proven ${dateMinute(at)}`, "good") : h("span", { title: UNPROVEN }, badge("Unproven"));
 }
 
+/** @type {(b: API.BaseBackup, suspicion?: string) => Node} */
+const backupBadge = (b, suspicion) =>
+  (suspicion ? h("span", { title: sentence(suspicion) }, badge("Suspect", "warn")) : verdictBadge(verdict(b)));
+
 /** @type {Column<API.BaseBackup>[]} */
 const BASE_COLUMNS = [
   ...COLUMNS,
   { label: "Read", cell: (b) => (b.fullReadReason ? `All, because ${b.fullReadReason}` : bytes(b.read ?? b.size)) },
-  { label: "Verdict", cell: (b) => verdictBadge(verdict(b)) },
 ];
 
 /**
@@ -98,7 +101,11 @@ export function backupsTab(page, resource, actions) {
     return isOn ? get(page, "/clusters/{name}/backups", { name: page.params.name }) : undefined;
   });
   /** @type {Column<API.BaseBackup>[]} */
-  const shown = [...BASE_COLUMNS, { label: "Kept", cell: (b) => whyKept(b, listed.value?.longTerm?.[b.id]) }];
+  const shown = [
+    ...BASE_COLUMNS,
+    { label: "Verdict", cell: (b) => backupBadge(b, listed.value?.suspects?.[b.id]) },
+    { label: "Kept", cell: (b) => whyKept(b, listed.value?.longTerm?.[b.id]) },
+  ];
   function view() {
     const { name, spec, deleted, status } = resource.value.cluster;
     const { first: state, second: secondState } = status.data?.backups ?? {};
