@@ -20,11 +20,16 @@ const roleSQL = "oid, quote_ident(rolname), rolsuper, not rolsuper and rolname <
 
 func (r *Role) fields() []any { return []any{&r.OID, &r.Name, &r.Superuser, &r.Lesser} }
 
+// ownerSQL returns an expression for the OID of OwnerOf, given SQL for its arguments.
+func ownerSQL(relation, otherwise string) string {
+	return `coalesce((select relowner from pg_class where oid = to_regclass(nullif(` + relation + `, ''))),
+		(select quote_ident(` + otherwise + `)::regrole::oid))`
+}
+
 // OwnerOf returns the owner of a relation, or the role of another name if there is no such relation.
 func (c Privileged) OwnerOf(ctx context.Context, relation, otherwise string) (r Role, err error) {
-	err = c.QueryRow(ctx, `select `+roleSQL+` from pg_roles where oid = coalesce(
-			(select relowner from pg_class where oid = to_regclass(nullif($1, ''))),
-			(select quote_ident($2)::regrole::oid))`, relation, otherwise).Scan(r.fields()...)
+	err = c.QueryRow(ctx, "select "+roleSQL+" from pg_roles where oid = "+ownerSQL("$1", "$2"), relation, otherwise).
+		Scan(r.fields()...)
 	return r, err
 }
 
@@ -100,51 +105,6 @@ func (c Privileged) prepareConfinement(ctx context.Context, r Role) error {
 	return c.Run(ctx, sql)
 }
 
-// Loan is a privilege that an owner needs to create its object, but may lack because a superuser had done that.
-type Loan struct {
-	Privilege string
-	Class     string // as in GRANT
-	Object    string // as in has_CLASS_privilege
-}
-
-// RunWithLoans is like [Privileged.RunAs]. It grants those privileges that the role lacks, and revokes them before any
-// other session can see them.
-func (c Privileged) RunWithLoans(ctx context.Context, r Role, loans []Loan, sql string) error {
-	if !r.Lesser {
-		return c.Run(ctx, sql)
-	}
-
-	var revoke string
-	for _, l := range loans {
-		check, object := l.Class, l.Object
-		switch l.Class {
-		case "schema", "tablespace":
-			object = Quote(object)
-		case "foreign server":
-			check, object = "server", Quote(object)
-		case "table": // REVOKE would also take the privileges on its columns
-			check = "any_column"
-		}
-
-		var has bool
-		err := c.QueryRow(ctx, "select has_"+check+"_privilege($1::oid, $2::text, $3)", r.OID, l.Object, l.Privilege).
-			Scan(&has)
-		if err == nil && !has {
-			what := l.Privilege + " on " + l.Class + " " + object
-			revoke += "revoke " + what + " from " + r.Name + ";"
-			err = c.Run(ctx, "grant "+what+" to "+r.Name)
-		}
-		if err != nil {
-			return err
-		}
-	}
-
-	if err := c.RunAs(ctx, r, sql); err != nil || revoke == "" {
-		return err
-	}
-	return c.Run(ctx, revoke)
-}
-
 // SchemaUsage returns the loans with which a role can name some relations.
 func (c Privileged) SchemaUsage(ctx context.Context, relations ...string) (loans []Loan, err error) {
 	schemas, err := c.Column(ctx, `select distinct nspname::text from pg_class c
@@ -162,11 +122,11 @@ func (c Privileged) RunAsOwner(ctx context.Context, sql string, relations ...str
 		if err != nil {
 			return err
 		}
-		owner, err := c.OwnerOf(ctx, relations[0], "")
+		owner, err := c.DelegateToOwner(ctx, relations[0], "", loans)
 		if err != nil {
 			return err
 		}
-		return c.RunWithLoans(ctx, owner, loans, sql)
+		return c.Run(ctx, owner.SQL(sql))
 	})
 }
 

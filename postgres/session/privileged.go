@@ -20,12 +20,15 @@ func (c Privileged) Column(ctx context.Context, sql string, args ...any) ([]stri
 	return pgx.CollectRows(rows, pgx.RowTo[string])
 }
 
+// InTransaction reports whether a transaction is open.
+func (c Privileged) InTransaction() bool { return c.PgConn().TxStatus() != 'I' }
+
 // Atomically calls do in a transaction, or under a savepoint if one is open.
 func (c Privileged) Atomically(ctx context.Context, do func() error) error {
 	begin := "begin"
 	commit := "commit"
 	rollback := "rollback"
-	if c.PgConn().TxStatus() != 'I' {
+	if c.InTransaction() {
 		begin = "savepoint step"
 		commit = "release step"
 		rollback = "rollback to step; release step"

@@ -187,7 +187,7 @@ func (c Privileged) PrepareSummary(ctx context.Context, r Role) error {
 
 // unflushed returns a statement that spares a new transaction the wait for disks and standbys, or "" if one is open.
 func (c Privileged) unflushed() string {
-	if c.PgConn().TxStatus() != 'I' {
+	if c.InTransaction() {
 		return ""
 	}
 	return "set local synchronous_commit = off;"
