@@ -252,18 +252,27 @@ func TestCreatorOfExtensionWasDropped(t *testing.T) {
 }
 
 func TestWhatADumpChangesIsNamed(t *testing.T) {
-	const schema = `create table parent (a int); create table child (b int) inherits (parent);
-		alter table parent add c int; insert into child values (1, 2, 3);
-		create function rate(int) returns int immutable return 1;
+	const schema = `create function rate(int) returns int immutable return 1;
 		create table taxed (n int, tax int generated always as (rate(n)) stored); insert into taxed values (1);
 		create or replace function rate(int) returns int immutable return 2;
 		create table tree (n int) partition by list (n); create table leaf partition of tree for values in (1);
 		insert into tree values (1); update pg_inherits set inhdetachpending = true where inhrelid = 'leaf'::regclass`
 	onEachVersion(t, schema, func(s *story) {
 		s.dropDatabase()
-		s.restore("", incomplete, "public.child differs in its columns", "public.taxed differs in its rows",
-			"public.leaf was being detached")
-		s.want("select a, b, c, n, (select count(*) from tree) from child, leaf", "1|2|3|1|0")
+		s.restore("", incomplete, "public.taxed differs in its rows", "public.leaf was being detached")
+		s.want("select n, (select count(*) from tree) from leaf", "1|0")
+	})
+}
+
+func TestBaseTypeAndInheritedColumns(t *testing.T) {
+	onEachVersion(t, pgtest.BaseType+"set role clerk;"+pgtest.LateColumns, func(s *story) {
+		s.sql("drop table event cascade")
+		s.restore("event", complete)
+		s.wantAsBefore()
+
+		s.dropDatabase()
+		s.restore("", complete)
+		s.wantAsBefore()
 	})
 }
 

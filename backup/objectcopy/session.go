@@ -33,6 +33,12 @@ func withDatabase(conninfo, database string) string {
 	return conninfo + " dbname='" + strings.NewReplacer(`\`, `\\`, `'`, `\'`).Replace(database) + "'"
 }
 
+// major returns the major version of the server.
+func (s side) major() (major int) {
+	_, _ = fmt.Sscanf(s.PgConn().ParameterStatus("server_version"), "%d", &major) // every server reports it
+	return major
+}
+
 // unquoted has statements run as in an ordinary session. With quote_all_identifiers, PostgreSQL would store quotes in
 // the search path of a function, and in all that an extension's script or a view generates.
 func unquoted(sql string) string {

@@ -68,6 +68,10 @@ func (c *copier) readDump(ctx context.Context) (dump.Entries, error) {
 		return nil, err
 	}
 	all = all.Where(func(e dump.Entry) bool { return !strings.Contains(e.Name, model.LinkPrefix) })
+	all, err = all.KeepColumnOrder(ctx, c.scratch.Conn, c.live.major())
+	if err != nil {
+		return nil, err
+	}
 
 	var oids []string
 	dumped := all.ByKey()

@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/pgtest"
 )
 
@@ -22,24 +24,27 @@ const schema = `create role "r TO x"; create extension citext;
 	alter extension citext add table queue; alter extension citext add sequence queue_id_seq;
 	create view waiting as table queue;`
 
+func readArchive(t *testing.T, s *pgtest.Server, option string) Entries {
+	t.Helper()
+	s.Run("pg_dump", "--format=custom", "--schema-only", "--quote-all-identifiers", "--file=archive", option)
+	archive, err := os.ReadFile(filepath.Join(s.Dir, "archive"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := Read(bytes.NewReader(archive[:len(archive)-1])); err == nil {
+		t.Error("an archive that is cut off was read")
+	}
+
+	all, err := Read(bytes.NewReader(archive))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return all
+}
+
 func readServer(t *testing.T, s *pgtest.Server) Entries {
 	t.Helper()
-	read := func(mode string) Entries {
-		s.Run("pg_dump", "--format=custom", "--schema-only", "--quote-all-identifiers", "--file=archive", mode)
-		archive, err := os.ReadFile(filepath.Join(s.Dir, "archive"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		if _, err := Read(bytes.NewReader(archive[:len(archive)-1])); err == nil {
-			t.Error("an archive that is cut off was read")
-		}
-		all, err := Read(bytes.NewReader(archive))
-		if err != nil {
-			t.Fatal(err)
-		}
-		return all
-	}
-	return WithExtensionTables(read("--no-sync"), read("--binary-upgrade"))
+	return WithExtensionTables(readArchive(t, s, "--no-sync"), readArchive(t, s, "--binary-upgrade"))
 }
 
 // Each entry is taken back with its dependents, and then created again.
@@ -74,6 +79,36 @@ func TestUndoAndCreate(t *testing.T) {
 			}
 		}
 	}
+}
+
+// The statements are spelled differently, so their effects are compared: each gives all objects to another role.
+func TestOwnersAreThoseOfPgRestore(t *testing.T) {
+	objects, err := os.ReadFile("../compare/testdata/objects.sql")
+	if err != nil {
+		t.Fatal(err)
+	}
+	const owned = `select pg_describe_object(classid, objid, 0) from pg_shdepend
+		where deptype = 'o' and refobjid = 'heir'::regrole order by 1;`
+	ownerLine := regexp.MustCompile(`(?m)^ALTER .* OWNER TO .*;$`)
+	owner := regexp.MustCompile(`OWNER TO \S+;`)
+
+	pgtest.OnOldestAndNewest(t, func(t *testing.T, version model.PostgresVersion) {
+		s := pgtest.Start(t, pgtest.Options{Version: version})
+		s.SQL("create role heir superuser; create role clerk; create role reader;" + pgtest.BaseType +
+			strings.NewReplacer("system_user", "login", "(json json", "(j json").Replace(string(objects)))
+		effectOf := func(statements []string) string {
+			return s.SQL("begin;" + owner.ReplaceAllString(strings.Join(statements, "\n"), "OWNER TO heir;") + owned)
+		}
+
+		var ours []string
+		for _, e := range readArchive(t, s, "--no-blobs") {
+			ours = append(ours, e.SetOwner())
+		}
+		want := effectOf(ownerLine.FindAllString(s.Run("pg_restore", "--file=-", "archive"), -1))
+		if got := effectOf(ours); got != want || !strings.Contains(got, "type code") {
+			t.Errorf("got:\n%s\nwant:\n%s", got, want)
+		}
+	})
 }
 
 func FuzzRead(f *testing.F) {

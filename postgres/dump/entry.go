@@ -76,12 +76,23 @@ func (e Entry) Path() string {
 func (e Entry) String() string { return strings.ToLower(e.Kind) + " " + e.Path() }
 
 // SetOwner returns the statement that gives the object to e.Owner, or "" if it has no owner of its own.
+//
+// The archive lacks these statements. The script of pg_restore has them, but among the text of the objects' owners,
+// from which no program could safely tell them apart. TestOwnersAreThoseOfPgRestore compares the two.
 func (e Entry) SetOwner() string {
-	object, droppable := strings.CutPrefix(strings.TrimSuffix(e.Drop, ";\n"), "DROP ")
+	var object string
 	switch {
-	case e.Is("SCHEMA"): // public is never dropped
-		object = "SCHEMA " + session.Quote(e.Name)
-	case !droppable, e.Owner == "", e.Is("INDEX", "TRIGGER", "RULE", "POLICY", "USER MAPPING", "EXTENSION"):
+	case e.Owner == "", e.Is("SEQUENCE") && e.Drop == "": // that of an identity column follows its table
+		return ""
+	case IsRelation(e), e.Is("TYPE", "DOMAIN", "COLLATION", "CONVERSION", "STATISTICS", "TEXT SEARCH CONFIGURATION",
+		"TEXT SEARCH DICTIONARY"):
+		object = e.Kind + " " + e.Quoted()
+	case e.Is("DATABASE", "SCHEMA", "PROCEDURAL LANGUAGE", "EVENT TRIGGER", "FOREIGN DATA WRAPPER", "SERVER",
+		"PUBLICATION", "SUBSCRIPTION"):
+		object = e.Kind + " " + session.Quote(e.Name)
+	case e.Is("FUNCTION", "PROCEDURE", "AGGREGATE", "OPERATOR", "OPERATOR CLASS", "OPERATOR FAMILY"):
+		object = strings.TrimSuffix(strings.TrimPrefix(e.Drop, "DROP "), ";\n") // nothing else has the signature
+	default:
 		return ""
 	}
 	return "ALTER " + object + " OWNER TO " + session.Quote(e.Owner) + ";"
@@ -102,7 +113,8 @@ var (
 )
 
 // Undo returns the statements that take Create back, also where pg_dump leaves that to the drop of another entry. They
-// fail if other objects depend on it. It returns "" if PostgreSQL has no such statement.
+// fail if other objects depend on it, except for a base type, which can only go together with its functions. It returns
+// "" if PostgreSQL has no such statement.
 func (e Entry) Undo() string {
 	switch e.Kind {
 	case "TABLE ATTACH":

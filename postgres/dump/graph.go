@@ -50,7 +50,7 @@ func (g Graph) used(e Entry) Entries {
 // own them all. A table that e creates is not among them.
 func (g Graph) Tree(e Entry) (tables Entries) {
 	switch {
-	case e.Is("TABLE ATTACH"), IsTable(e) && strings.Contains(e.Create, "\nINHERITS ("):
+	case e.Is("TABLE ATTACH"), e.inherits():
 		return g.Required(e).Where(IsTable)
 	case e.Is("INDEX ATTACH"):
 		for _, index := range g.Required(e) {

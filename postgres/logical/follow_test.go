@@ -203,11 +203,10 @@ func TestEverythingIsCarried(t *testing.T) {
 	}
 }
 
-// A dump changes the order of a child's columns. And what someone else has put on the subscriber is not overwritten.
+// What someone else has put on the subscriber is not overwritten.
 func TestDifferencesAreAcceptedByName(t *testing.T) {
 	testscope.RareCase(t)
-	l := newMirror(t, pgtest.Oldest(t), `create table parent (a int); create table child (c int) inherits (parent);
-		alter table parent add b int; insert into child values (1, 3, 2)`)
+	l := newMirror(t, pgtest.Oldest(t), "create table parent (a int); insert into parent values (2)")
 	l.copy(false)
 	l.to.as("app", "create table own (id int primary key); insert into own values (1); create view extra as select")
 	l.from.as("app", `create table own (id int primary key);
@@ -217,8 +216,7 @@ func TestDifferencesAreAcceptedByName(t *testing.T) {
 
 	options := CutoverOptions{Fenced: true}
 	for _, name := range []string{
-		"app/public.child", "app/public.extra", "app/twice on public.parent", "app/public.own", "app/public.own:rows",
-		"template1",
+		"app/public.extra", "app/twice on public.parent", "app/public.own", "app/public.own:rows", "template1",
 	} {
 		if _, err := l.cutOver(options, func() {}); !strings.Contains(fmt.Sprint(err), name) {
 			t.Fatalf("with %v: %v", options.Accept, err)
@@ -227,8 +225,21 @@ func TestDifferencesAreAcceptedByName(t *testing.T) {
 	}
 	_, err := l.cutOver(options, func() {})
 	l.must(err)
-	if got := l.to.as("app", "select a, b, c, id from child, own"); got != "1|2|3|1" {
+	if got := l.to.as("app", "select a, id from parent, own"); got != "2|1" {
 		t.Errorf("the copy has %s", got)
+	}
+}
+
+func TestBaseTypeAndInheritedColumns(t *testing.T) {
+	l := newMirror(t, pgtest.Oldest(t), pgtest.BaseType+pgtest.LateColumns)
+	l.copy(false)
+	l.from.as("app", "alter table event add later int default 7")
+
+	_, err := l.cutOver(CutoverOptions{Fenced: true}, func() {})
+	l.must(err)
+	const query = "alter table event drop later; table login; table audited; table coded"
+	if got, want := l.to.as("app", query), l.from.as("app", query); got != want {
+		t.Errorf("the copy has %s instead of %s", got, want)
 	}
 }
 

@@ -94,6 +94,10 @@ func (r *replica) readSchema(ctx context.Context, c *client) (dump.Entries, erro
 	if err != nil {
 		return nil, err
 	}
+	all, err = all.KeepColumnOrder(ctx, c.Conn, r.to.major())
+	if err != nil {
+		return nil, err
+	}
 
 	for _, x := range extensions {
 		if n := slices.IndexFunc(all, func(e dump.Entry) bool { return e.Is("EXTENSION") && e.Name == x.Name }); n >= 0 {
