@@ -69,19 +69,36 @@ cache_dir() {
 	if [ "$(id -u)" = 0 ]; then echo "/var/cache/pgctl-test/$1"; else echo "${XDG_CACHE_HOME:-$HOME/.cache}/pgctl/$1"; fi
 }
 
+# enter_apt DIR ARCHITECTURE "SUITE..." deb|deb-src creates DIR with a state of apt of its own, and changes to it. It sets
+# the array options to those with which apt uses that state. It needs no root.
+enter_apt() {
+	local apt=$1 suite
+	mkdir -p "$apt"/{lists/partial,preferences.d} && cd "$apt" || return
+	for suite in $3; do echo "$4 http://deb.debian.org/debian $suite main"; done >sources.list
+	printf 'Package: src:postgresql-*\nPin: version *\nPin-Priority: 990\n' >preferences # the newest libpq of any suite
+	options=(-q -o "Dir::Etc=$apt" -o Dir::Etc::TrustedParts=/etc/apt/trusted.gpg.d -o "Dir::State=$apt"
+		-o Dir::State::status=/dev/null -o "Dir::Cache=$apt" -o Dir::Cache::pkgcache=packages.bin
+		-o "APT::Architecture=$2" -o "APT::Architectures=$2" -o APT::Sandbox::User=root)
+	apt-get "${options[@]}" -q update >&2
+}
+
+# unpack_source DIR SUITE PACKAGE unpacks the upstream files of a Debian source package into a new DIR.
+unpack_source() (
+	local options
+	say "unpacking the source of $3 ($2) to $1"
+	enter_apt "$1/.apt" "$(dpkg --print-architecture)" "$2" deb-src || exit
+	apt-get "${options[@]}" -q source --download-only "$3" >&2 || exit
+	tar -C "$1" --strip-components=1 --no-same-owner -xf ./*.orig.tar.* || exit
+	rm -r "$1/.apt"
+)
+
 # unpack_from DIR ARCHITECTURE "SUITE..." PACKAGE... unpacks packages of any Debian release or architecture into an
 # empty DIR, with the libraries that they need. It leaves the state of this machine's apt alone, and needs no root.
 # It uses no solver, because the packages of unstable often cannot be installed together.
 unpack_from() (
-	local dir=$1 apt=$1/.apt wanted=("${@:4}") known=()
+	local dir=$1 apt=$1/.apt wanted=("${@:4}") known=() options
 	say "unpacking ${*:4} ($2, $3) to $dir"
-	rm -rf "$dir" && mkdir -p "$apt"/{lists/partial,preferences.d} && cd "$apt" || exit
-	for suite in $3; do echo "deb http://deb.debian.org/debian $suite main"; done >sources.list
-	printf 'Package: src:postgresql-*\nPin: version *\nPin-Priority: 990\n' >preferences # the newest libpq of any suite
-	local options=(-q -o "Dir::Etc=$apt" -o Dir::Etc::TrustedParts=/etc/apt/trusted.gpg.d -o "Dir::State=$apt"
-		-o Dir::State::status=/dev/null -o "Dir::Cache=$apt" -o Dir::Cache::pkgcache=packages.bin
-		-o "APT::Architecture=$2" -o "APT::Architectures=$2" -o APT::Sandbox::User=root)
-	apt-get "${options[@]}" -q update >&2 || exit
+	rm -rf "$dir" && enter_apt "$apt" "$2" "$3" deb || exit
 	while [ ${#wanted[@]} != ${#known[@]} ]; do
 		known=("${wanted[@]}")
 		mapfile -t wanted < <({
