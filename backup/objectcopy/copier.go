@@ -18,6 +18,9 @@ type copier struct {
 	scratch, live side
 	regionSQL     string // applies the session.Regional settings of clients to a transaction
 	absent        map[dump.Key]omission
+	columns       map[string][]string // that store given values, by table; all quoted
+
+	grantsByDefault bool // the database may have default privileges
 }
 
 func (c *copier) skip(o omission) {
@@ -31,6 +34,13 @@ func (c *copier) skip(o omission) {
 func (c *copier) carryOut(ctx context.Context, steps []step) error {
 	for p := range phaseLast + 1 {
 		due, _ := partition(steps, func(s step) bool { return s.phase == p })
+		if len(due) == 0 {
+			continue
+		}
+
+		if err := c.live.QueryRow(ctx, "select exists (table pg_default_acl)").Scan(&c.grantsByDefault); err != nil {
+			return err
+		}
 		if err := c.settle(ctx, due); err != nil {
 			return err
 		}
@@ -78,7 +88,7 @@ func (c *copier) try(ctx context.Context, s step) (done bool, err error) {
 		}
 	}
 
-	err = c.live.Atomically(ctx, func() error { return c.apply(ctx, s) })
+	err = c.applyAtomically(ctx, s)
 	if reason, refused := refusal(err); refused && ctx.Err() == nil {
 		c.skip(omission{step: s, reason: reason, failed: true})
 		return false, nil
@@ -86,32 +96,55 @@ func (c *copier) try(ctx context.Context, s step) (done bool, err error) {
 	return err == nil, err
 }
 
-func (c *copier) apply(ctx context.Context, s step) (err error) {
+// applyAtomically spares most steps the statements of a transaction: they change the database with a single query.
+func (c *copier) applyAtomically(ctx context.Context, s step) error {
+	c.grantsByDefault = c.grantsByDefault || s.Is("DEFAULT ACL", "EXTENSION")
+	hasOtherGrants := s.Is(kindMembership) || (dump.IsRelation(s.Entry) && (s.scripted || c.grantsByDefault))
+	if !hasOtherGrants && !s.Is(kindRows) && !c.live.InTransaction() {
+		return c.apply(ctx, s)
+	}
+
+	return c.live.Atomically(ctx, func() error {
+		if err := c.apply(ctx, s); err != nil || !hasOtherGrants {
+			return err
+		}
+		return c.live.ResetPrivileges(ctx, s.Quoted())
+	})
+}
+
+func (c *copier) apply(ctx context.Context, s step) error {
 	switch {
 	case s.Is("EXTENSION"):
 		return c.createExtension(ctx, s)
+	case s.builder == "" && (s.IsAnnotation() || s.Is("SEQUENCE", "SEQUENCE OWNED BY", kindValue)): // they store no SQL
+		return c.live.Run(ctx, s.Create+s.SetOwner())
 	case s.builder == "":
-		err = c.live.Run(ctx, unquoted(s.Create+s.SetOwner()))
-	default:
-		err = c.applyAsOwner(ctx, s)
+		return c.live.Run(ctx, c.live.unquoted(s.Create+s.SetOwner()))
+	case s.Is(kindRows):
+		return c.copyRows(ctx, s)
 	}
 
-	if err == nil && (dump.IsRelation(s.Entry) || s.Is(kindMembership)) {
-		return c.live.ResetPrivileges(ctx, s.Quoted())
-	}
-	return err
-}
-
-func (c *copier) applyAsOwner(ctx context.Context, s step) error {
 	var relation string
 	if s.relation.Kind != "" && !dump.IsRelation(s.Entry) {
 		relation = s.relation.Quoted()
 	}
-	owner, err := c.live.OwnerOf(ctx, relation, s.builder)
+	owner, err := c.live.DelegateToOwner(ctx, relation, s.builder, s.loans)
 	if err != nil {
 		return err
 	}
 
+	sql := owner.SQL(c.withSettings(s, owner.Role, s.Create))
+	if s.Is("STATISTICS") || owner.Superuser { // the session's own role stands in for any superuser
+		sql += s.SetOwner()
+	}
+	if len(s.joined) > 0 {
+		return c.applyForeignKey(ctx, s, owner.Role, sql)
+	}
+	return c.live.Run(ctx, sql)
+}
+
+// withSettings returns statements that run sql for a step, as its owner would.
+func (c *copier) withSettings(s step, owner session.Role, sql string) string {
 	settings := storageSQL(s.Entry)
 	if s.Is(kindRows, kindValidation, kindRefresh) && !owner.Superuser { // functions often name no schemas
 		settings = "set search_path = pg_catalog, public, " + session.Quote(s.Schema) + ", pg_temp;"
@@ -119,20 +152,7 @@ func (c *copier) applyAsOwner(ctx context.Context, s step) error {
 	if s.Is(kindRefresh, kindValidation) && s.phase >= phaseKeys { // it has a transaction of its own
 		settings += c.regionSQL + "set local row_security = on;"
 	}
-	const reset = "; reset default_table_access_method"
-	run := func(sql string) error { return c.live.RunWithLoans(ctx, owner, s.loans, unquoted(settings+sql+reset)) }
-
-	if s.Is(kindRows) {
-		return c.copyRows(ctx, relation, owner, run)
-	}
-	if len(s.joined) > 0 {
-		return c.applyForeignKey(ctx, s, owner, run)
-	}
-	// The session's own role stands in for any superuser.
-	if err := run(s.Create); err != nil || (!s.Is("STATISTICS") && !owner.Superuser) {
-		return err
-	}
-	return c.live.Run(ctx, s.SetOwner())
+	return c.live.unquoted(settings + sql + "; reset default_table_access_method")
 }
 
 // storageSQL returns the settings that e.Create relies on.
@@ -143,7 +163,7 @@ func storageSQL(e dump.Entry) string {
 
 // applyForeignKey adds or validates one, and bounds the time for which that holds up tables that are in use. Policies
 // that are forced on the owner would hide rows from the validation.
-func (c *copier) applyForeignKey(ctx context.Context, s step, owner session.Role, asOwner func(string) error) error {
+func (c *copier) applyForeignKey(ctx context.Context, s step, owner session.Role, sql string) error {
 	joined := s.joined
 	if owner.Superuser {
 		joined = nil
@@ -153,10 +173,16 @@ func (c *copier) applyForeignKey(ctx context.Context, s step, owner session.Role
 		return err
 	}
 
-	if c.Table != "" && (s.Is("FK CONSTRAINT") || len(forced) > 0) {
-		if err := c.live.Run(ctx, "set local lock_timeout = '2s'; set local statement_timeout = '10s'"); err != nil {
-			return err
-		}
+	bounded := c.Table != "" && (s.Is("FK CONSTRAINT") || len(forced) > 0)
+	if !bounded && len(forced) == 0 {
+		return c.live.Run(ctx, sql)
 	}
-	return c.live.WithoutForcedPolicies(ctx, forced, func() error { return asOwner(s.Create) })
+	return c.live.Atomically(ctx, func() error {
+		if bounded {
+			if err := c.live.Run(ctx, "set local lock_timeout = '2s'; set local statement_timeout = '10s'"); err != nil {
+				return err
+			}
+		}
+		return c.live.WithoutForcedPolicies(ctx, forced, func() error { return c.live.Run(ctx, sql) })
+	})
 }

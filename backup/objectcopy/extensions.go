@@ -116,6 +116,7 @@ func (c *copier) withoutScripted(ctx context.Context, steps []step, members map[
 		case !exists:
 			rest = append(rest, s)
 		case dump.IsRelation(s.Entry):
+			s.scripted = true
 			s.builder = ""
 			s.Create = ""
 			if s.Is("TABLE") {

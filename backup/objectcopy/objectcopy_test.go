@@ -13,14 +13,14 @@ import (
 
 // story has a cluster, and a scratch instance with its state before an accident. Both have the database app.
 type story struct {
-	*testing.T
+	testing.TB
 	scratch, live *pgtest.Server
 	before        string // the dump of app
 }
 
-func newStory(t *testing.T, o pgtest.Options, schema string) *story {
+func newStory(t testing.TB, o pgtest.Options, schema string) *story {
 	t.Helper()
-	s := &story{T: t, scratch: pgtest.Start(t, o), live: pgtest.Start(t, o)}
+	s := &story{TB: t, scratch: pgtest.Start(t, o), live: pgtest.Start(t, o)}
 	for _, server := range []*pgtest.Server{s.scratch, s.live} {
 		server.SQL("create role clerk; create role reader; create database app owner clerk;\n\\c app\n" + schema)
 	}
@@ -53,14 +53,16 @@ func (s *story) want(query, want string) {
 
 func (s *story) dropDatabase() { s.live.SQL("drop database app with (force)") }
 
-func (s *story) run(table string) (*Result, error) {
+func (s *story) job(table string) DumpRestore {
 	return DumpRestore{
 		Request:    Request{Database: "app", Table: table, Target: s.live.DSN(), Staging: "pgctl_restoring_1"},
 		Source:     s.scratch.DSN(),
 		Bin:        s.live.Version.Bin,
 		CheckSpace: func(int64) error { return nil },
-	}.Run(s.Context())
+	}
 }
+
+func (s *story) run(table string) (*Result, error) { return s.job(table).Run(s.Context()) }
 
 const complete, incomplete = true, false
 

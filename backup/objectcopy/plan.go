@@ -41,6 +41,7 @@ type step struct {
 	builder  string // the role that runs it, unless its relation exists and so has an owner
 	loans    []session.Loan
 	joined   []string // see dump.Graph.JoinedTables
+	scripted bool     // the script of an extension has created its relation
 }
 
 // isObject reports whether e has a row of its own in a catalog.

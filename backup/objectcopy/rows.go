@@ -10,16 +10,36 @@ import (
 	"github.com/pgctl/pgctl/postgres/session"
 )
 
-// copyRows fills a table with the rows that it has in the scratch instance. asOwner runs SQL as its owner.
-func (c *copier) copyRows(ctx context.Context, table string, owner session.Role, asOwner func(sql string) error) error {
-	columns, err := c.scratch.Column(ctx, `select quote_ident(attname) from pg_attribute
-		where attrelid = to_regclass($1) and attnum > 0 and not attisdropped and attgenerated = '' order by attnum`, table)
+// readColumns sets c.columns.
+func (c *copier) readColumns(ctx context.Context) error {
+	type table struct {
+		Name    string
+		Columns []string
+	}
+	tables, err := collect[table](ctx, c.scratch, `select format('%s.%I', relnamespace::regnamespace, relname),
+			array(select quote_ident(attname) from pg_attribute
+				where attrelid = c.oid and attnum > 0 and not attisdropped and attgenerated = '' order by attnum)
+		from pg_class c where relkind = 'r'`)
+
+	c.columns = map[string][]string{}
+	for _, t := range tables {
+		c.columns[t.Name] = t.Columns
+	}
+	return err
+}
+
+// copyRows fills a table with the rows that it has in the scratch instance. It needs an open transaction.
+func (c *copier) copyRows(ctx context.Context, s step) error {
+	table := s.relation.Quoted()
+	owner, err := c.live.OwnerOf(ctx, table, s.builder)
 	if err != nil {
 		return err
 	}
-	load := session.Load{Table: table, Columns: columns, Options: c.copyOptions()}
+	load := session.Load{Table: table, Columns: c.columns[table], Options: c.copyOptions()}
 	if owner.Lesser {
-		load.AsOwner = asOwner
+		load.AsOwner = func(sql string) error {
+			return c.live.RunWithLoans(ctx, owner, s.loans, c.withSettings(s, owner, sql))
+		}
 	}
 
 	rows, writer := io.Pipe()

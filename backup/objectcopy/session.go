@@ -41,7 +41,10 @@ func (s side) major() (major int) {
 
 // unquoted has statements run as in an ordinary session. With quote_all_identifiers, PostgreSQL would store quotes in
 // the search path of a function, and in all that an extension's script or a view generates.
-func unquoted(sql string) string {
+func (s side) unquoted(sql string) string {
+	if !s.InTransaction() { // the setting ends with the query
+		return "set local quote_all_identifiers = off;\n" + sql
+	}
 	return "set quote_all_identifiers = off;\n" + sql + ";\nreset quote_all_identifiers"
 }
 
@@ -52,7 +55,7 @@ func (s side) runGenerated(ctx context.Context, query string, args ...any) error
 		return err
 	}
 	for _, sql := range statements {
-		if err := s.Run(ctx, unquoted(sql)); err != nil {
+		if err := s.Run(ctx, s.unquoted(sql)); err != nil {
 			return err
 		}
 	}
@@ -101,9 +104,14 @@ func (s side) analyze(ctx context.Context, selected func(name string) bool) {
 
 // digest returns the result of a query like compare.Table.DigestSQL; see [session.Privileged.Summarize].
 func (s side) digest(ctx context.Context, relation, query string) (d compare.Digest, err error) {
-	err = s.Atomically(ctx, func() (err error) {
+	summarize := func() (err error) {
 		d.Rows, d.Checksum, err = s.Summarize(ctx, query, relation)
 		return err
-	})
+	}
+	if s.InTransaction() { // which must outlast an error
+		err = s.Atomically(ctx, summarize)
+	} else {
+		err = summarize()
+	}
 	return d, err
 }

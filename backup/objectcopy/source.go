@@ -106,7 +106,7 @@ func (c *copier) readSteps(ctx context.Context, members map[string]member) ([]st
 	superusers, rolesErr := c.live.Column(ctx, "select rolname::text from pg_roles where rolsuper")
 	values, valuesErr := compare.ReadSequences(ctx, c.scratch.Conn)
 	tables, tablesErr := compare.ReadTables(ctx, c.scratch.Conn)
-	if err := errors.Join(rolesErr, valuesErr, tablesErr); err != nil {
+	if err := errors.Join(rolesErr, valuesErr, tablesErr, c.readColumns(ctx)); err != nil {
 		return nil, err
 	}
 	hasRows := map[string]bool{}

@@ -10,6 +10,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/compare"
 	"github.com/pgctl/pgctl/postgres/dump"
+	"github.com/pgctl/pgctl/postgres/session"
 )
 
 // compareContents compares the rows and sequences of the selected relations, and counts the rows in the cluster. No
@@ -57,7 +58,7 @@ func (c *copier) digests(ctx context.Context, t compare.Table) (want, got compar
 	return want, got, cmp.Or(err, backupErr)
 }
 
-// compareSequences reads them one by one in the cluster, where those that are not selected may be locked.
+// compareSequences reads them by name in the cluster, where those that are not selected may be locked.
 func (c *copier) compareSequences(ctx context.Context, selected func(name string) bool) error {
 	want, backupErr := compare.ReadSequences(ctx, c.scratch.Conn)
 	names, clusterErr := c.live.Column(ctx,
@@ -66,16 +67,22 @@ func (c *copier) compareSequences(ctx context.Context, selected func(name string
 		return err
 	}
 
-	got := compare.Sequences{}
+	var queries []string
 	for _, name := range names {
-		if !selected(name) {
-			continue
+		if selected(name) {
+			queries = append(queries, "select "+session.Literal(name)+", last_value || ', ' || is_called from "+name)
 		}
-		var state string
-		if err := c.live.QueryRow(ctx, "select last_value || ', ' || is_called from "+name).Scan(&state); err != nil {
+	}
+
+	got := compare.Sequences{}
+	for batch := range slices.Chunk(queries, 50) {
+		sequences, err := collect[struct{ Name, State string }](ctx, c.live, strings.Join(batch, " union all "))
+		if err != nil {
 			return err
 		}
-		got[name] = state
+		for _, s := range sequences {
+			got[s.Name] = s.State
+		}
 	}
 	c.differences = append(c.differences, want.Differences(c.Database, got)...)
 	return nil
