@@ -69,8 +69,8 @@ cache_dir() {
 	if [ "$(id -u)" = 0 ]; then echo "/var/cache/pgctl-test/$1"; else echo "${XDG_CACHE_HOME:-$HOME/.cache}/pgctl/$1"; fi
 }
 
-# enter_apt DIR ARCHITECTURE "SUITE..." deb|deb-src creates DIR with a state of apt of its own, and changes to it. It sets
-# the array options to those with which apt uses that state. It needs no root.
+# enter_apt DIR ARCHITECTURE "SUITE..." deb|deb-src creates DIR with a state of apt of its own, and changes to it. It
+# sets the array options to those with which apt uses that state. It needs no root.
 enter_apt() {
 	local apt=$1 suite
 	mkdir -p "$apt"/{lists/partial,preferences.d} && cd "$apt" || return
