@@ -84,6 +84,7 @@ func TestReplacedSequenceRunsNoCode(t *testing.T) {
 const ownedSQL = `set role clerk; set search_path = public;
 	create table plain as select 1 n, E'a\nb' note, null::text other;
 	create table derived (n int, twice int generated always as (2 * n) stored); insert into derived values (1);
+	create view literal as select n, '{1}'::watched[] from plain;
 	create materialized view summary as table plain; create index on summary ((n + who('plan')));`
 
 func TestEachWayOfReadingFindsChanges(t *testing.T) {
@@ -94,9 +95,13 @@ func TestEachWayOfReadingFindsChanges(t *testing.T) {
 		s.SQL(ownedSQL)
 	}
 	start := len(older.Log())
+	startOfNewer := len(newer.Log())
 	a, b := sideOf(t, older, ""), sideOf(t, newer, "")
 	only := Options{Databases: []Pair{ParsePair("postgres")}}
 	expect(t, a, b, only, Same)
+	if places := pgtest.CheckProbes(t, newer.Log()[startOfNewer:]); !slices.Contains(places, "domain") {
+		t.Errorf("the literal of a view was not parsed: %q", places)
+	}
 
 	newer.SQL(`update plain set note = null, other = note; refresh materialized view summary; update derived set n = 2;
 		update guarded set id = 3 where id = 2`)

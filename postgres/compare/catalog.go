@@ -1,5 +1,5 @@
 // Package compare finds the differences between two PostgreSQL servers of version 12 or later: in their settings,
-// roles and databases, and in the definitions, rows, sequences and large objects of each database. It only reads.
+// roles and databases, and in the definitions, rows, sequences and large objects of each database. It changes nothing.
 //
 // It starts from the system catalogs and knows nothing of pg_dump or of how a copy was made, so it also sees what a
 // copy has left out. It ignores pgctl's own roles and links, temporary objects, tablespaces and planner statistics.
@@ -26,6 +26,8 @@ type Object struct {
 	Extension  string // that it or its relation belongs to, if any
 	Properties map[string]string
 	Privileges []string // sorted; for what PostgreSQL or an extension has created, only the changes
+
+	printed *printed // nil if it has no such SQL
 }
 
 // Catalog has the objects of a database, or those that all databases of a server share.
@@ -48,6 +50,7 @@ type catalogRow struct {
 	BuiltIn                         bool
 	Privileges, InitialPrivileges   []string
 	Properties                      map[string]string
+	Printed                         *printed
 }
 
 func newCatalog(ctx context.Context, conn *pgx.Conn) (c Catalog, err error) {
@@ -112,8 +115,12 @@ func (r catalogRow) object() (Object, bool) {
 		Extension:  r.Extension,
 		Properties: r.Properties,
 		Privileges: r.Privileges,
+		printed:    r.Printed,
 	}
 
+	if r.Kind == "transform" { // later versions name it without "on"
+		o.Name = strings.Replace(o.Name, " on language ", " language ", 1)
+	}
 	if r.BuiltIn || r.Extension != "" { // the owner is whoever has run initdb or CREATE EXTENSION
 		delete(o.Properties, "owner")
 		o.Privileges = changedPrivileges(r.InitialPrivileges, r.Privileges)
@@ -176,7 +183,8 @@ func sharedSQL(roles string, major int) string {
 	}
 
 	return `select kind, name, '', '', false, privileges, '{}'::text[],
-			(select coalesce(jsonb_object_agg(key, value), '{}') from jsonb_each_text(properties) where value <> '')
+			(select coalesce(jsonb_object_agg(key, value), '{}') from jsonb_each_text(properties) where value <> ''),
+			null::jsonb
 		from (select 'role', quote_ident(rolname), ` + parameters + `, jsonb_build_object(
 				'SUPERUSER', rolsuper, 'INHERIT', rolinherit, 'CREATEROLE', rolcreaterole, 'CREATEDB', rolcreatedb,
 				'LOGIN', rolcanlogin, 'REPLICATION', rolreplication, 'BYPASSRLS', rolbypassrls,

@@ -1,6 +1,7 @@
 package compare
 
 import (
+	"context"
 	"maps"
 	"os"
 	"slices"
@@ -33,6 +34,7 @@ func connect(t *testing.T, s *pgtest.Server) *pgx.Conn {
 
 // contents is everything that the package reads.
 type contents struct {
+	conn            *pgx.Conn
 	shared, catalog Catalog
 	digests         map[string]Digest
 	sequences       Sequences
@@ -42,6 +44,7 @@ type contents struct {
 func readContents(t *testing.T, conn *pgx.Conn) (c contents) {
 	t.Helper()
 	ctx := t.Context()
+	c.conn = conn
 	tables, err := ReadTables(ctx, conn)
 	must(t, err)
 	c.digests = map[string]Digest{}
@@ -64,8 +67,13 @@ func readContents(t *testing.T, conn *pgx.Conn) (c contents) {
 }
 
 func (c contents) describe(other contents) string {
+	both, _, err := Respell(context.Background(), [2]*pgx.Conn{c.conn, other.conn}, [2]Catalog{c.catalog, other.catalog})
+	if err != nil {
+		return err.Error()
+	}
+
 	var lines []string
-	all := slices.Concat(Catalogs(c.shared, other.shared), Catalogs(c.catalog, other.catalog),
+	all := slices.Concat(Catalogs(c.shared, other.shared), Catalogs(both[0], both[1]),
 		c.sequences.Differences("postgres", other.sequences))
 	for _, d := range slices.DeleteFunc(all, IsNewVersion) {
 		lines = append(lines, d.Describe("A", "B"))

@@ -2,7 +2,9 @@ package compare
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/jackc/pgx/v5"
 
@@ -75,12 +77,27 @@ func (d *databaseRun) compareProperties(ctx context.Context) error {
 	return nil
 }
 
+var errUndecided = errors.New("the two versions print it differently, and neither session can parse both texts; " +
+	"connect to a primary of the newer version as a superuser")
+
 func (d *databaseRun) compareDefinitions(ctx context.Context) (err error) {
 	d.catalogs, err = d.sessions.readCatalogs(ctx, ReadCatalog)
 	if err != nil {
 		return err
 	}
-	d.add(Catalogs(d.catalogs[0], d.catalogs[1])...)
+	respelled, undecided, err := Respell(ctx, d.sessions, d.catalogs)
+	if err != nil {
+		return err
+	}
+	for _, found := range Catalogs(respelled[0], respelled[1]) {
+		subject := d.object(found.Kind, found.Object)
+		subject.Property = found.Property
+		if slices.Contains(undecided, subject) {
+			d.fail(d.object(found.Kind, found.Object), errUndecided)
+		} else {
+			d.add(found)
+		}
+	}
 
 	for n, c := range d.catalogs {
 		for _, o := range c.Objects {

@@ -19,6 +19,7 @@ const (
 
 // Catalogs returns the differences between two catalogs, sorted by name. It omits the parts of a relation that one side
 // lacks. If an extension has two versions, only the presence of A's tables and sequences is compared among its members.
+// The catalogs of two major versions must have passed [Respell].
 func Catalogs(a, b Catalog) (all []model.Difference) {
 	c := comparison{
 		acrossVersions: a.Major != b.Major,
@@ -109,7 +110,7 @@ func (c comparison) properties(a, b Object) (all []model.Difference) {
 
 	for property := range either {
 		x, y := ofA[property], ofB[property]
-		if x != y && c.normalize(property, x) != c.normalize(property, y) {
+		if x != y && normalize(property, x) != normalize(property, y) {
 			x, y = show(property, x), show(property, y)
 			all = append(all, model.Difference{Property: property, A: excerpt(x, y), B: excerpt(y, x)})
 		}
@@ -143,23 +144,18 @@ var (
 	// A cast of an array to text[] is moved to its elements when it is parsed again.
 	textCastPattern = lazyregexp.New(`::"?text\b"?(?:\[\])?|(` + literal + `|` + identifier + `)`)
 	// A column without a name gets one when it is parsed again.
-	aliasPattern = lazyregexp.New(` AS ` + identifier + `|(` + literal + `|` + identifier + `)`)
-	// From 16 on, columns are qualified only if the query has several tables.
-	qualifierPattern = lazyregexp.New(identifier + `\.|(` + literal + `|` + identifier + `)`)
-	spacePattern     = lazyregexp.New(`\s+|(` + literal + `|` + identifier + `)`)
-	quotedPattern    = lazyregexp.New(literal + `|` + identifier)
-	plainPattern     = lazyregexp.New(`^"[a-z_][a-z0-9_]*"$`)
+	aliasPattern  = lazyregexp.New(` AS ` + identifier + `|(` + literal + `|` + identifier + `)`)
+	spacePattern  = lazyregexp.New(`\s+|(` + literal + `|` + identifier + `)`)
+	quotedPattern = lazyregexp.New(literal + `|` + identifier)
+	plainPattern  = lazyregexp.New(`^"[a-z_][a-z0-9_]*"$`)
 )
 
-// normalize removes from SQL what depends on the version, or on how often it has been dumped and restored. The columns
-// of a view, and those that it reads, are properties of their own.
-func (c comparison) normalize(property, text string) string {
+// normalize removes from SQL what depends on how often it has been dumped and restored. The columns of a view are a
+// property of their own.
+func normalize(property, text string) string {
 	switch property {
 	case "query":
 		text = aliasPattern.ReplaceAllString(text, "$1")
-		if c.acrossVersions {
-			text = qualifierPattern.ReplaceAllString(text, "$1")
-		}
 		fallthrough
 	case "definition", "default", "partition key":
 		text = textCastPattern.ReplaceAllString(text, "$1")

@@ -17,6 +17,7 @@ type objectClass struct {
 	acl        string
 	aclKind    string // the first argument of acldefault
 	properties string // the arguments of jsonb_build_object
+	printed    string // the name of a property, and an array of the SQL in it; see printed
 }
 
 // createdSQL is true for an object that initdb has not created; see FirstNormalObjectId.
@@ -64,11 +65,16 @@ func (c objectClass) query() string {
 				'owner', nullif(o.owner, 0)::regrole,
 				'comment', (select description from pg_description where ` + describes + `),
 				'security labels', ` + sortedSQL("array(select provider || '=' || label from pg_seclabel where "+describes+")") + `
-			)) where value <> '')
+			)) where value <> ''),
+			case when array_remove(o.texts, null) <> '{}' then jsonb_build_object('Property', o.printed,
+				'Texts', array_remove(o.texts, null), 'Relation', ` + identitySQL("pg_class", "o.relation") + `,
+				'Catalog', '` + c.catalog + `', 'OID', o.id::bigint, 'Owned', session_user = pg_get_userbyid(
+					coalesce((select relowner from pg_class where oid = o.relation), o.owner))) end
 		from (select ` + cmp.Or(c.address, "o.oid, 0") + `, ` + cmp.Or(c.relation, "0::oid") + `,
-				` + cmp.Or(c.owner, "0::oid") + `, ` + acl + `, jsonb_build_object(` + c.properties + `)
+				` + cmp.Or(c.owner, "0::oid") + `, ` + acl + `, jsonb_build_object(` + c.properties + `),
+				` + cmp.Or(c.printed, "'', null::text[]") + `
 			from ` + c.catalog + ` o ` + c.joins + ` where ` + cmp.Or(c.where, createdSQL) + ` offset 0
-			) o (id, sub, relation, owner, acl, default_acl, properties),
+			) o (id, sub, relation, owner, acl, default_acl, properties, printed, texts),
 			pg_identify_object(` + class + `, o.id, o.sub) i
 		where i.identity is not null and coalesce(i.schema, '') !~ '^"?(pg_temp|pg_toast|information_schema"?$)'
 			and not exists (select from pg_class where oid = o.relation and relpersistence = 't')`
@@ -77,6 +83,8 @@ func (c objectClass) query() string {
 // AttributeSQL is the row a of pg_attribute as jsonb. It leaves out attmissingval, for which to_jsonb would call a cast
 // that the owner of its type has defined.
 const AttributeSQL = `to_jsonb(jsonb_populate_record(a, '{"attmissingval": null}'))`
+
+const viewSQL = "case when relkind in ('v', 'm') and " + createdSQL + " then pg_get_viewdef(o.oid, true) end"
 
 // relationClasses covers all of pg_class, and what belongs to a relation.
 func relationClasses() []objectClass {
@@ -95,11 +103,9 @@ func relationClasses() []objectClass {
 				case when to_jsonb(h)->>'inhdetachpending' = 'true' then ' (detach pending)' end), ', ' order by inhseqno)
 				from pg_inherits h where inhrelid = o.oid),
 			'partition key', pg_get_partkeydef(o.oid), 'partition bound', pg_get_expr(relpartbound, o.oid),
-			'query', case when relkind in ('v', 'm') and ` + createdSQL + ` then pg_get_viewdef(o.oid, true) end,
-			'inputs', ` + sortedSQL(`array(select distinct (pg_identify_object(refclassid, refobjid, refobjsubid)).identity
-				from pg_rewrite r join pg_depend on classid = 'pg_rewrite'::regclass and objid = r.oid
-				where ev_class = o.oid and refclassid = 'pg_class'::regclass and refobjid <> o.oid and refobjsubid > 0)`) + `,
+			'query', ` + viewSQL + `,
 			'server', ` + identitySQL("pg_foreign_server", "ftserver") + `, 'options', ` + sortedSQL("ftoptions"),
+		printed: "'query', array[" + viewSQL + "]",
 	}, {
 		catalog: "pg_class", owner: "relowner", acl: "relacl", aclKind: "s", joins: "join pg_sequence on seqrelid = o.oid",
 		properties: `'definition', format('as %s start %s increment %s minvalue %s maxvalue %s cache %s cycle %s',
@@ -111,6 +117,8 @@ func relationClasses() []objectClass {
 		where: createdSQL + " and (indisvalid or relkind = 'I')", // others are being built, or have failed to
 		properties: `'definition', pg_get_indexdef(o.oid, 0, true), 'validity', indisvalid, 'clustering', indisclustered,
 			'replica identity', indisreplident, 'parent', (select inhparent::regclass from pg_inherits where inhrelid = o.oid)`,
+		printed: `'definition', array(select pg_get_indexdef(o.oid, n, true) from generate_series(1, indnkeyatts) n
+			where indkey[n - 1] = 0) || pg_get_expr(indpred, indrelid, true)`,
 	}, {
 		catalog: "pg_class", address: "o.oid, attnum::int", relation: "o.oid", acl: "attacl", aclKind: "c",
 		joins: `join pg_attribute a on attrelid = o.oid join pg_type t on t.oid = atttypid
@@ -122,12 +130,15 @@ func relationClasses() []objectClass {
 			'storage', nullif(attstorage, typstorage), 'compression', ` + AttributeSQL + `->>'attcompression',
 			'statistics target', nullif(attstattarget, -1), 'options', ` + sortedSQL("attfdwoptions") + `,
 			'parameters', ` + sortedSQL("array(select p from unnest(attoptions) p where p !~ '^pg_attver=')"),
+		printed: "'default', array[pg_get_expr(adbin, adrelid, true)]",
 	}, {
 		// NOT NULL is a constraint only from 18 on. The names of a partition's copies of foreign keys depend on the version.
 		catalog: "pg_constraint", relation: "conrelid",
 		properties: `'definition', pg_get_constraintdef(o.oid, true),
 			'enforcement', (select min('disabled') from pg_trigger where tgconstraint = o.oid and tgenabled in ('D', 'R'))`,
 		where: createdSQL + " and contype not in ('n', 't') and (contype <> 'f' or conparentid = 0)",
+
+		printed: "'definition', array[pg_get_expr(conbin, nullif(conrelid, 0), true)]",
 	}, {
 		catalog: "pg_trigger", relation: "tgrelid",
 		where:      "not tgisinternal and coalesce(to_jsonb(o)->>'tgparentid', '0') = '0'",
@@ -135,10 +146,12 @@ func relationClasses() []objectClass {
 	}, {
 		catalog: "pg_rewrite", relation: "ev_class", where: createdSQL + " and rulename <> '_RETURN'",
 		properties: "'query', pg_get_ruledef(o.oid, true), 'state', ev_enabled",
+		printed:    "'query', array[pg_get_ruledef(o.oid, true)]",
 	}, {
 		catalog: "pg_policy", relation: "polrelid",
 		properties: `'command', polcmd, 'permissiveness', polpermissive, 'roles', ` + sortedSQL("polroles::regrole[]") + `,
 			'query', concat(pg_get_expr(polqual, polrelid, true), ' WITH CHECK ' || pg_get_expr(polwithcheck, polrelid, true))`,
+		printed: "'query', array[pg_get_expr(polqual, polrelid, true), pg_get_expr(polwithcheck, polrelid, true)]",
 	}, {
 		catalog: "pg_statistic_ext", relation: "stxrelid", owner: "stxowner",
 		properties: `'definition', pg_get_statisticsobjdef(o.oid),
@@ -166,6 +179,7 @@ func definedClasses() []objectClass {
 			'query', case when prosrc = '' then translate(pg_get_functiondef(o.oid), '()', '') end,
 			'aggregation', concat_ws(' ', aggtransfn, aggfinalfn, aggcombinefn, aggmtransfn, aggminvtransfn,
 				aggtranstype::regtype, agginitval, aggminitval)`,
+		printed: "'query', array[case when prosrc = '' then pg_get_functiondef(o.oid) end]",
 	}, {
 		catalog: "pg_type", owner: "typowner", acl: "typacl", aclKind: "T", joins: "left join pg_range on rngtypid = o.oid",
 		where: createdSQL + " and not " + internalSQL("pg_type"),
@@ -174,6 +188,7 @@ func definedClasses() []objectClass {
 			'NOT NULL', typnotnull, 'default', pg_get_expr(typdefaultbin, 0, true),
 			'labels', (select string_agg(quote_literal(enumlabel), ', ' order by enumsortorder) from pg_enum
 				where enumtypid = o.oid)`,
+		printed: "'default', array[pg_get_expr(typdefaultbin, 0, true)]",
 	}, {
 		catalog: "pg_default_acl", acl: "defaclacl", aclKind: "c",
 	}, {

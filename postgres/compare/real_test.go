@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/pgctl/pgctl/internal/testscope"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/pgtest"
@@ -75,11 +77,13 @@ func TestExtensionsEqualTheirDumps(t *testing.T) {
 		create extension pg_cron schema pg_catalog; create extension pg_repack; create extension pgq;
 		select pgq.create_queue('mail'), topology.createtopology('roads', 4326);
 		create table site (g geometry(point, 3857)); create index on site using gist (st_transform(g, 4326))`)
-	want := readContents(t, connect(t, a)).catalog
+	want := readContents(t, connect(t, a))
 
 	for _, major := range []int{15, 17} {
-		got := readContents(t, connect(t, dumpInto(t, a, pgtest.WithExtensions(t, major)))).catalog
-		for _, d := range Catalogs(want, got) {
+		got := readContents(t, connect(t, dumpInto(t, a, pgtest.WithExtensions(t, major))))
+		both, _, err := Respell(t.Context(), [2]*pgx.Conn{want.conn, got.conn}, [2]Catalog{want.catalog, got.catalog})
+		must(t, err)
+		for _, d := range Catalogs(both[0], both[1]) {
 			if !IsNewVersion(d) {
 				t.Errorf("on %d: %s", major, d.Describe("the source", "the dump"))
 			}

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/compare"
@@ -84,7 +86,13 @@ func (r *replica) compareCatalogs(ctx context.Context) (report Report, err error
 
 	ignored := r.ignoredObjects(from, to)
 	isUsers := func(o compare.Object) bool { return !ignored[o.Kind+" "+o.Name] }
-	for _, d := range compare.Catalogs(from.Where(isUsers), to.Where(isUsers)) {
+	catalogs := [2]compare.Catalog{from.Where(isUsers), to.Where(isUsers)}
+	catalogs, _, err = compare.Respell(ctx, [2]*pgx.Conn{r.from.Conn, r.to.Conn}, catalogs)
+	if err != nil {
+		return report, err
+	}
+
+	for _, d := range compare.Catalogs(catalogs[0], catalogs[1]) {
 		if compare.IsNewVersion(d) {
 			report.Notes = append(report.Notes, describeNewVersion(d.Name(), d.A, d.B))
 		} else {

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -92,9 +93,12 @@ const ProbePolicy = `
 	create policy first on public.guarded using (id + public.who('policy') = 1) with check (true);
 	alter table public.guarded enable row level security, force row level security;`
 
+// powerless begins the name of the role as which compare.Respell parses definitions.
+const powerless = "pgctl_parser_"
+
 var probeLine = regexp.MustCompile(`PROBE (\w+) as (\w+) (\w+)`)
 
-// CheckProbes fails the test if a server's log has a call of [ProbeSchema] with other rights than those of ProbeOwner.
+// CheckProbes fails the test if a server's log has a call of [ProbeSchema] with more rights than those of ProbeOwner.
 // It returns the places from which there were calls, sorted.
 func CheckProbes(t testing.TB, log string) (places []string) {
 	t.Helper()
@@ -104,7 +108,7 @@ func CheckProbes(t testing.TB, log string) (places []string) {
 		line, place := m[0], m[1]
 		user, state := m[2], m[3]
 		called[place] = true
-		if user != ProbeOwner || state != "confined" {
+		if (user != ProbeOwner && !strings.HasPrefix(user, powerless)) || state != "confined" {
 			wrong[line] = true
 		}
 	}

@@ -27,8 +27,9 @@ type inventory struct {
 	unread   []model.Difference         // databases
 }
 
-// takeInventory starts a server on the copy in dir, reads it, and shuts it down cleanly.
-func (j *job) takeInventory(ctx context.Context, bin, dir string) (inventory, error) {
+// takeInventory starts a server on the copy in dir, reads it, and shuts it down cleanly. earlier is the inventory
+// from before the upgrade, or empty.
+func (j *job) takeInventory(ctx context.Context, bin, dir string, earlier inventory) (inventory, error) {
 	major, err := control.MajorOf(dir)
 	if err != nil {
 		return inventory{}, err
@@ -56,7 +57,7 @@ func (j *job) takeInventory(ctx context.Context, bin, dir string) (inventory, er
 		settings.User = j.Superuser
 		settings.Database = database
 		return session.Open(ctx, settings, session.Inspection().With(session.Comparable()))
-	})
+	}, earlier)
 
 	if _, failure := j.run(context.WithoutCancel(ctx), bin, "pg_ctl", "stop", patience, "-D", dir); failure != nil {
 		err = errors.Join(err, fmt.Errorf("failed to stop PostgreSQL %d on the copy: %w", major, failure))
@@ -65,7 +66,7 @@ func (j *job) takeInventory(ctx context.Context, bin, dir string) (inventory, er
 }
 
 // readInventory does not fail for a database that it cannot read, so that an operator can accept that.
-func readInventory(ctx context.Context, connect Connect) (inventory, error) {
+func readInventory(ctx context.Context, connect Connect, earlier inventory) (inventory, error) {
 	inv := inventory{catalogs: map[string]compare.Catalog{}}
 	var databases []string
 	err := withSession(ctx, connect, "postgres", func(conn *pgx.Conn) (err error) {
@@ -85,7 +86,7 @@ func readInventory(ctx context.Context, connect Connect) (inventory, error) {
 	}
 
 	for _, name := range databases {
-		err := withSession(ctx, connect, name, func(conn *pgx.Conn) error { return inv.addDatabase(ctx, conn) })
+		err := withSession(ctx, connect, name, func(conn *pgx.Conn) error { return inv.addDatabase(ctx, conn, earlier) })
 		if err != nil {
 			reason := fmt.Sprintf("it cannot be examined on PostgreSQL %d: %s", inv.catalogs[""].Major, brief(err.Error()))
 			inv.unread = append(inv.unread, model.Difference{Kind: compare.KindDatabase, Object: name, Error: reason})
@@ -94,12 +95,17 @@ func readInventory(ctx context.Context, connect Connect) (inventory, error) {
 	return inv, ctx.Err()
 }
 
-func (inv *inventory) addDatabase(ctx context.Context, conn *pgx.Conn) error {
+func (inv *inventory) addDatabase(ctx context.Context, conn *pgx.Conn, earlier inventory) error {
 	catalog, err := compare.ReadCatalog(ctx, conn)
 	if err != nil {
 		return err
 	}
-	inv.catalogs[catalog.Database] = catalog
+	both, _, err := compare.Respell(ctx, [2]*pgx.Conn{nil, conn},
+		[2]compare.Catalog{earlier.catalogs[catalog.Database], catalog})
+	if err != nil {
+		return err
+	}
+	inv.catalogs[catalog.Database] = both[1]
 
 	failures, err := probeDatabase(ctx, conn)
 	for _, d := range failures {

@@ -122,7 +122,7 @@ func (j *job) rehearse(ctx context.Context, copySource CopyFunc) error {
 	result := Update{CopySeconds: (clock.SinceBoot() - began).Seconds()}
 
 	j.report(Update{Progress: "reading the catalogs of the copy"})
-	before, err := j.takeInventory(ctx, j.OldBin, copied)
+	before, err := j.takeInventory(ctx, j.OldBin, copied, inventory{})
 	if err != nil {
 		return err
 	}
@@ -143,7 +143,7 @@ func (j *job) rehearse(ctx context.Context, copySource CopyFunc) error {
 	result.Seconds = (clock.SinceBoot() - began).Seconds()
 
 	j.report(Update{Progress: "examining the upgraded copy"})
-	after, err := j.takeInventory(ctx, j.NewBin, newData)
+	after, err := j.takeInventory(ctx, j.NewBin, newData, before)
 	if err != nil {
 		return err
 	}

@@ -15,7 +15,7 @@ func TestProbeSchema(t *testing.T) {
 	examine := func() {
 		start := len(log())
 		hazards(t, s, pgtest.Newest(t).Major)
-		inv, err := readInventory(t.Context(), connectTo(s))
+		inv, err := readInventory(t.Context(), connectTo(s), inventory{})
 		must(t, err)
 		wantNames(t, inv.unread)
 		must(t, Analyze(t.Context(), connectTo(s), s.Version.Major))
