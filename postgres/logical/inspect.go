@@ -3,6 +3,7 @@ package logical
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/compare"
@@ -156,6 +157,10 @@ func (s *Inspection) addDatabase(ctx context.Context, c *client, optional bool) 
 		return err
 	}
 
+	libraries, err := LibraryWarnings(ctx, c.Conn)
+	if err != nil {
+		return err
+	}
 	code, err := ReadOwnersCode(ctx, c.privileged())
 	if err != nil {
 		return err
@@ -165,7 +170,7 @@ func (s *Inspection) addDatabase(ctx context.Context, c *client, optional bool) 
 	s.Code = append(s.Code, code)
 	s.Bytes += size
 	s.Extensions = append(s.Extensions, extensions...)
-	s.Warnings = append(s.Warnings, xidNotes...)
+	s.Warnings = slices.Concat(s.Warnings, xidNotes, libraries)
 	s.XIDNotes = append(s.XIDNotes, xidNotes...)
 
 	var d Inspection

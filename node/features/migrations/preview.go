@@ -30,7 +30,7 @@ type previewRequest struct {
 
 // preview is what the primary's host knows about an online upgrade beforehand.
 type preview struct {
-	Changes     []string `json:"changes"`     // of the versions of extensions
+	Changes     []string `json:"changes"`     // of the versions of extensions, and of libraries
 	Obstacles   []string `json:"obstacles"`   // extensions that cannot be created
 	AlterSystem []string `json:"alterSystem"` // names of parameters, in lower case
 
@@ -106,38 +106,47 @@ func (w *Worker) servePreview(ctx context.Context, _ string, r previewRequest) (
 
 	available := w.availableExtensions(r.Major)
 	for _, database := range databases {
-		extensions, code, err := readDatabase(ctx, pg, database)
+		found, err := readDatabase(ctx, pg, database)
 		if err != nil {
 			return p, err
 		}
-		changes, obstacles := extensions.Review(available, nil)
-		p.Changes = append(p.Changes, changes...)
+		changes, obstacles := found.extensions.Review(available, nil)
+		p.Changes = slices.Concat(p.Changes, changes, found.libraries)
 		p.Obstacles = append(p.Obstacles, obstacles...)
 
-		if needed := code.Consents(r.Major); len(needed) > 0 {
+		if needed := found.code.Consents(r.Major); len(needed) > 0 {
 			p.Consents = append(p.Consents, "the copy will wait for pgctl upgrade retry: "+model.DescribeConsents(needed))
-		} else if needed := code.Consents(c.Spec.Version); len(needed) > 0 {
+		} else if needed := found.code.Consents(c.Spec.Version); len(needed) > 0 {
 			p.Consents = append(p.Consents, "the cutover will wait, for the way back: "+model.DescribeConsents(needed))
 		}
 	}
 	return p, nil
 }
 
-func readDatabase(
-	ctx context.Context, pg *control.Handle, database string,
-) (extensions logical.Extensions, code logical.OwnersCode, err error) {
+// databaseContents is what a preview reads in each database.
+type databaseContents struct {
+	extensions logical.Extensions
+	libraries  []string // warnings
+	code       logical.OwnersCode
+}
+
+func readDatabase(ctx context.Context, pg *control.Handle, database string) (found databaseContents, err error) {
 	conn, err := pg.Connect(ctx, database)
 	if err != nil {
-		return nil, code, err
+		return found, err
 	}
 	defer conn.Close(ctx)
 
-	extensions, err = logical.ReadExtensions(ctx, conn)
+	found.extensions, err = logical.ReadExtensions(ctx, conn)
 	if err != nil {
-		return nil, code, err
+		return found, err
 	}
-	code, err = logical.ReadOwnersCode(ctx, session.Privileged{Conn: conn})
-	return extensions, code, err
+	found.libraries, err = logical.LibraryWarnings(ctx, conn)
+	if err != nil {
+		return found, err
+	}
+	found.code, err = logical.ReadOwnersCode(ctx, session.Privileged{Conn: conn})
+	return found, err
 }
 
 func (w *Worker) availableExtensions(major int) map[string]model.AvailableExtension {
