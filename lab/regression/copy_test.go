@@ -1,5 +1,5 @@
-// Package regression takes the database that PostgreSQL's own regression tests leave through logical copies and
-// comparisons. pg_dump and hashes of the tables judge the results.
+// Package regression takes the database that PostgreSQL's own regression tests leave through logical copies,
+// restores and comparisons. pg_dump and hashes of the tables judge the results.
 package regression
 
 import (
