@@ -68,6 +68,10 @@ func (c *copier) readDump(ctx context.Context) (dump.Entries, error) {
 		return nil, err
 	}
 	all = all.Where(func(e dump.Entry) bool { return !strings.Contains(e.Name, model.LinkPrefix) })
+	all, err = all.KeepColumnOrder(ctx, c.scratch.Conn, c.live.major())
+	if err != nil {
+		return nil, err
+	}
 
 	var oids []string
 	dumped := all.ByKey()
@@ -102,7 +106,7 @@ func (c *copier) readSteps(ctx context.Context, members map[string]member) ([]st
 	superusers, rolesErr := c.live.Column(ctx, "select rolname::text from pg_roles where rolsuper")
 	values, valuesErr := compare.ReadSequences(ctx, c.scratch.Conn)
 	tables, tablesErr := compare.ReadTables(ctx, c.scratch.Conn)
-	if err := errors.Join(rolesErr, valuesErr, tablesErr); err != nil {
+	if err := errors.Join(rolesErr, valuesErr, tablesErr, c.readColumns(ctx)); err != nil {
 		return nil, err
 	}
 	hasRows := map[string]bool{}
