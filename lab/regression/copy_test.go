@@ -225,7 +225,9 @@ func TestOnlineUpgrade(t *testing.T) {
 	}
 	back := s.Link
 	back.Name += "1"
-	back.From, back.Feed, back.To = s.To, s.To, s.From
+	back.From = s.To
+	back.Feed = s.To
+	back.To = s.From
 	s.cutOver(&back)
 	s.judge(`function public.get_columns_length("oid"[])`, "function public.set_ttdummy(integer)",
 		"function public.ttdummy()")

@@ -48,7 +48,7 @@ func definitions(t *testing.T, s *pgtest.Server, version model.PostgresVersion) 
 // are parsed, or with the version. It goes on after errors.
 func restoredDefinitions(t *testing.T, s *pgtest.Server, version model.PostgresVersion) image {
 	reference := pgtest.Start(t, pgtest.Options{Version: version})
-	reference.SQL("create database " + database + ";\n" + s.Run("pg_dumpall", "--roles-only"), "--set=ON_ERROR_STOP=0")
+	reference.SQL("create database "+database+";\n"+s.Run("pg_dumpall", "--roles-only"), "--set=ON_ERROR_STOP=0")
 	reference.SQL(dumpSchema(t, s, version), "--set=ON_ERROR_STOP=0", "--dbname="+database)
 	return definitions(t, reference, version)
 }

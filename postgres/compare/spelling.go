@@ -26,8 +26,8 @@ type printed struct {
 }
 
 // Respell makes the definitions of two major versions comparable. Where they differ, one server parses and prints both.
-// If the results are equal, the catalogs that it returns have the text of the first. conns has the sessions that have read the
-// catalogs, of which one may be nil. It prefers the newer version, which knows the syntax of the older.
+// If the results are equal, the catalogs that it returns have the text of the first. conns has the sessions that have
+// read the catalogs, of which one may be nil. It prefers the newer version, which knows the syntax of the older.
 //
 // That takes a primary, and a superuser or the object's owner. It creates temporary objects, and rolls that back. The
 // differences that neither server can judge are returned as undecided. An error means that a session has failed.
@@ -248,7 +248,8 @@ type standIn struct {
 
 var (
 	functionHead = lazyregexp.New(`^(CREATE OR REPLACE \w+ )` + identifier)
-	ruleHead     = lazyregexp.New(`^(CREATE RULE ` + identifier + ` AS\s+ON \w+ TO )(?:` + identifier + `\.)?` + identifier)
+	ruleHead     = lazyregexp.New(`^(CREATE RULE ` + identifier + ` AS\s+ON \w+ TO )(?:` + identifier + `\.)?` +
+		identifier)
 )
 
 func newStandIn(o *Object, texts []string) standIn {
