@@ -92,7 +92,7 @@ type Clone struct {
 	MaskUser string `json:"maskUser,omitempty"`
 }
 
-// MaskUser returns the role with whose rights the mask of a clone runs, and with it the code of the tables that the mask
+// MaskUser returns the role with whose rights the mask of a clone runs, and with it the code of the tables that it
 // changes. By default that is the owner of the declared databases. It returns "" if those have no single owner.
 func (s *ClusterSpec) MaskUser() string {
 	owners := slices.Compact(slices.Sorted(maps.Values(s.AllDatabases())))

@@ -74,8 +74,8 @@ func prepare(p *feature.Plan) (warnings []string, err error) {
 	return nil, err
 }
 
-// checkMask returns CodeInvalid if a new clone has a mask but no role to run it, or the reverse. It warns of a role that
-// was chosen, since the owners of tables may gain its rights.
+// checkMask returns CodeInvalid if a new clone has a mask but no role to run it, or the reverse. It warns of a role
+// that was chosen, since the owners of tables may gain its rights.
 func checkMask(p *feature.Plan) (warnings []string, err error) {
 	const field = "spec.clone.maskUser"
 	switch spec := &p.Wanted.Spec; {
