@@ -56,6 +56,7 @@ var withoutProbeTest = map[string]string{
 	"node/features/teams":              onlyShared,
 	"node/instance":                    "leaves the work in a database to postgres/roles, collation and detach",
 	"postgres/control":                 onlyShared,
+	"postgres/dump":                    onlyCatalogs,
 }
 
 var (

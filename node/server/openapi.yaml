@@ -3280,6 +3280,7 @@ components:
         unused: {type: array, items: {$ref: '#/components/schemas/UnusedPeriod'}, description: oldest first}
         archived: {$ref: '#/components/schemas/RecoveryPoint', description: how far the archive is known to reach}
         files: {$ref: '#/components/schemas/FileChecks', description: the verdicts on packs and other files}
+        faults: {type: array, items: {$ref: '#/components/schemas/SourceFault'}, description: 'the last few, oldest first'}
         foreign: {$ref: '#/components/schemas/ForeignWAL', description: '`foreign` is what a second writer has left in the series. No backup is taken or deleted until that is set aside.'}
         setAside: {$ref: '#/components/schemas/SetAsideRequest'}
         rediscovered: {$ref: '#/components/schemas/Position', description: '`rediscovered` is where the WAL ended when the lists were last read anew, because the hosts had gone back in time.'}
@@ -3306,6 +3307,7 @@ components:
         unused: {type: array, items: {$ref: '#/components/schemas/UnusedPeriod'}, description: oldest first}
         archived: {$ref: '#/components/schemas/RecoveryPoint', description: how far the archive is known to reach}
         files: {$ref: '#/components/schemas/FileChecks', description: the verdicts on packs and other files}
+        faults: {type: array, items: {$ref: '#/components/schemas/SourceFault'}, description: 'the last few, oldest first'}
         foreign: {$ref: '#/components/schemas/ForeignWAL', description: '`foreign` is what a second writer has left in the series. No backup is taken or deleted until that is set aside.'}
         setAside: {$ref: '#/components/schemas/SetAsideRequest'}
         rediscovered: {$ref: '#/components/schemas/Position', description: '`rediscovered` is where the WAL ended when the lists were last read anew, because the hosts had gone back in time.'}
@@ -3324,6 +3326,7 @@ components:
         secondRepository: {$ref: '#/components/schemas/RepositoryBackups', description: '`secondRepository` is omitted unless the cluster has one.'}
         earlier: {type: array, items: {$ref: '#/components/schemas/BackupSeries'}, description: '`earlier` are the other series in the history of the cluster, beginning with the last to end.'}
         verdicts: {type: object, additionalProperties: {$ref: '#/components/schemas/Verdict'}, description: '`verdicts` has the verdict on each base backup of all these series, by its ID. That of an unproven one is empty.'}
+        suspects: {type: object, additionalProperties: {type: string}, description: '`suspects` says why some that are not bad may have wrong data, by their IDs. Restores prefer the others.'}
         longTerm: {type: object, additionalProperties: {$ref: '#/components/schemas/LongTerm'}, description: '`longTerm` has the backups that keepMonthly and keepYearly retain, by their IDs.'}
         instances: {type: object, additionalProperties: {$ref: '#/components/schemas/Verdict'}, description: '`instances` has the verdict on the data of each instance, by its name. That of an unproven one is empty.'}
         operations: {type: array, items: {$ref: '#/components/schemas/Operation'}, description: 'backups, drills, dumps and deletions that have not ended'}
@@ -3344,6 +3347,8 @@ components:
         read: {type: integer, description: '`read` is the bytes that it has read from the instance. It has inherited the others from the backup before.'}
         fullReadReason: {type: string, description: '`fullReadReason` says why it could inherit nothing, such as "there is no earlier backup".'}
         damage: {type: string, description: '`damage` describes pages that were already invalid in the instance. No undamaged one was available.'}
+        sources: {type: array, items: {$ref: '#/components/schemas/BlockSource'}, description: '`sources` are the data directories that were read since the last backup that read everything, including `instance`''s.'}
+        suspicion: {$ref: '#/components/schemas/Suspicion', description: '`suspicion` is set for good once a fault is found in one of those. Judge decides whether it counts.'}
         keep: {type: boolean, description: '`keep` exempts the backup from expiry. Once the retention has passed it, it is `detached`: only its own WAL remains, so it is in no recovery window, and is restored by its ID, to its end.'}
         detached: {type: boolean}
         extra: {type: boolean, description: '`extra` is true if it was taken to keep Backup.MaxRestoreTime. It then displaces no other backup.'}
@@ -3352,6 +3357,14 @@ components:
         restoreFailed: {type: string, format: date-time, description: '`restoreFailed` is when a restore or drill last found a file of the backup missing or damaged.'}
         checked: {$ref: '#/components/schemas/Verdict', description: '`checked` is what the last drill or failed restore found in the restored data. `unusable` takes precedence.'}
         key: {type: string, description: '`key` is the public age key that was found to suffice for the backup, its first WAL and its timeline''s history.'}
+    BlockSource:
+      type: object
+      description: BlockSource is a data directory from which a backup has read or inherited blocks.
+      required: [instance, incarnation]
+      properties:
+        instance: {type: string}
+        incarnation: {type: string}
+        proven: {type: boolean, description: '`proven` is true if all those blocks were inherited by way of a backup that had passed a drill.'}
     Blocker:
       type: object
       description: Blocker is a process or a prepared transaction. Its names are not to be trusted.
@@ -5529,7 +5542,7 @@ components:
         kind: {type: string, enum: [publication, subscription]}
         name: {type: string}
         state: {type: string, enum: [active, copying, failing, unknown]}
-        reason: {type: string, description: why it is not active}
+        reason: {type: string, description: 'why it is not active, or else which tables are not compared'}
         lagBytes: {type: integer, description: '`lagBytes` is the publisher''s WAL that a subscription has yet to confirm. It is also omitted while it is unknown.'}
     Publication:
       type: object
@@ -5644,6 +5657,7 @@ components:
         unused: {type: array, items: {$ref: '#/components/schemas/UnusedPeriod'}, description: oldest first}
         archived: {$ref: '#/components/schemas/RecoveryPoint', description: how far the archive is known to reach}
         files: {$ref: '#/components/schemas/FileChecks', description: the verdicts on packs and other files}
+        faults: {type: array, items: {$ref: '#/components/schemas/SourceFault'}, description: 'the last few, oldest first'}
         foreign: {$ref: '#/components/schemas/ForeignWAL', description: '`foreign` is what a second writer has left in the series. No backup is taken or deleted until that is set aside.'}
         setAside: {$ref: '#/components/schemas/SetAsideRequest'}
         rediscovered: {$ref: '#/components/schemas/Position', description: '`rediscovered` is where the WAL ended when the lists were last read anew, because the hosts had gone back in time.'}
@@ -6076,6 +6090,14 @@ components:
         retainedBytes: {type: integer, description: WAL that the slot keeps on the primary}
         protectedOn: {type: array, items: {type: string}, description: '`protectedOn` names the standbys from which the consumer could continue. `unprotected` tells of each other one why not.'}
         unprotected: {type: array, items: {type: string}}
+    SourceFault:
+      type: object
+      description: SourceFault is damage that was found in a data directory, or a difference for which that may be to blame.
+      required: [incarnation, suspicion]
+      properties:
+        incarnation: {type: string}
+        suspicion: {$ref: '#/components/schemas/Suspicion', description: on the backups with its blocks}
+        through: {type: string, description: '`through` is set once the directory has passed a scrub again. The fault concerns no backup with a higher ID.'}
     Standby:
       type: object
       description: Standby makes a new cluster follow a source outside its own instances, either by streaming or from the backups of a pgctl cluster. Removing it promotes the cluster.
@@ -6219,7 +6241,14 @@ components:
         port: {type: string, description: 'one for all hosts or one for each; empty: 5432'}
         sourceDatabase: {type: string}
         secret: {type: string, description: 'has username and password, and optionally TLS settings'}
-        trustOwners: {type: boolean, description: '`trustOwners` accepts that the copy of a partitioned table runs its owner''s code with the rights of the login.'}
+        trustOwners: {type: boolean, description: '`trustOwners` accepts that a query that copies or compares a table runs its owner''s code as the login.'}
+        skipComparison: {type: boolean, description: '`skipComparison` is for a subscriber whose rows are meant to differ from the publisher''s.'}
+    Suspicion:
+      type: object
+      description: Suspicion is why a backup may have wrong data, although it has failed no check. The zero value means none.
+      properties:
+        reason: {type: string, description: 'such as "it has blocks of shop-2, which was found damaged"'}
+        hidden: {type: boolean, description: '`hidden` is true if a backup does not notice such damage when it reads it. Then it may have begun at any time.'}
     Switchover:
       type: object
       description: Switchover is an operator-requested change of primary that is in progress. A new Raft leader restarts its timeout.
