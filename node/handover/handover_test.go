@@ -80,6 +80,10 @@ func (l link) Call(ctx context.Context, to, method string, request, _ any) error
 	return err
 }
 
+func (l link) CallIdempotent(ctx context.Context, address, method string, in, out any) error {
+	return l.Call(ctx, address, method, in, out)
+}
+
 func (in *installation) start(host string) (x *handover.Exchange, stop func()) {
 	x = handover.NewExchange(host, in.store, link{in, host})
 	in.running.Store(host, x)

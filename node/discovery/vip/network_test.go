@@ -192,6 +192,10 @@ func (n *network) Call(ctx context.Context, _, _ string, in, out any) error {
 	return errors.Join(err, json.Unmarshal(text, out))
 }
 
+func (n *network) CallIdempotent(ctx context.Context, address, method string, in, out any) error {
+	return n.Call(ctx, address, method, in, out)
+}
+
 func (n *network) addCluster(name string, fixed ...string) {
 	n.Helper()
 	c := model.Cluster{Name: name}

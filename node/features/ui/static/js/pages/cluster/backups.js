@@ -34,9 +34,14 @@ function verdictBadge({ at = "", reason = "" }) {
   return at ? badge(`Proven ${dateMinute(at)}`, "good") : h("span", { title: UNPROVEN }, badge("Unproven"));
 }
 
-/** @type {(b: API.BaseBackup, suspicion?: string) => Node} */
-const backupBadge = (b, suspicion) =>
-  (suspicion ? h("span", { title: sentence(suspicion) }, badge("Suspect", "warn")) : verdictBadge(verdict(b)));
+/**
+ * @param {API.BaseBackup} b
+ * @param {string} [suspicion]
+ */
+function backupBadge(b, suspicion) {
+  if (suspicion) return h("span", { title: sentence(suspicion) }, badge("Suspect", "warn"));
+  return verdictBadge(verdict(b));
+}
 
 /** @type {Column<API.BaseBackup>[]} */
 const BASE_COLUMNS = [
