@@ -53,7 +53,8 @@ func TestChooseBackup(t *testing.T) {
 				fault, _ := model.Scrub{Incarnation: "standby", Damage: "!"}.Fault("standby")
 				s.Backups, _ = fault.Mark(s.Backups)
 			},
-			model.Clone{}, "2",
+			model.Clone{},
+			"2",
 		},
 	} {
 		s := series{Archived: atHour(10)}
