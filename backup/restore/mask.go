@@ -21,7 +21,14 @@ import (
 // so the clone would no longer share the pages that it reads.
 const thinAnalyzeLimit = 8 << 20
 
-// maskLogin exists while a mask runs. It logs in for PostRestore.MaskUser, which may be unable to, and has no other
+// Mask is a psql script that runs after recovery. The zero value means none.
+type Mask struct {
+	File     string `json:"file"`
+	Database string `json:"database"` // in which it begins
+	User     string `json:"user"`     // with whose rights
+}
+
+// maskLogin exists while a mask runs. It logs in for Mask.User, which may be unable to, and has no other
 // rights. So the code of the masked tables gains nothing by changing its role.
 const maskLogin = "pgctl_mask"
 
@@ -43,8 +50,8 @@ func (e maskError) Unwrap() error { return e.error }
 
 // mask runs the user's script, and then replaces what PostgreSQL has derived from the real rows. It does that in every
 // database, since a script can connect to any. It returns notes for the result.
-func (p replayer) mask(ctx context.Context, s *server, post PostRestore) (notes []string, err error) {
-	if err := p.runMask(ctx, s, post); err != nil {
+func (p replayer) mask(ctx context.Context, s *server, script Mask) (notes []string, err error) {
+	if err := p.runMask(ctx, s, script); err != nil {
 		return nil, err
 	}
 
@@ -80,7 +87,7 @@ func (p replayer) mask(ctx context.Context, s *server, post PostRestore) (notes 
 }
 
 // runMask runs the user's script while only this job can reach the server. One that has failed is not tried again.
-func (p replayer) runMask(ctx context.Context, s *server, post PostRestore) (err error) {
+func (p replayer) runMask(ctx context.Context, s *server, script Mask) (err error) {
 	p.report(datacopy.Progress{Step: "running the mask"})
 	conn, err := s.sharedSession(ctx)
 	if err != nil {
@@ -89,18 +96,18 @@ func (p replayer) runMask(ctx context.Context, s *server, post PostRestore) (err
 	defer func() { err = errors.Join(err, conn.Close(ctx)) }()
 
 	var exists bool
-	err = conn.QueryRow(ctx, "select exists (select from pg_roles where rolname = $1)", post.MaskUser).Scan(&exists)
+	err = conn.QueryRow(ctx, "select exists (select from pg_roles where rolname = $1)", script.User).Scan(&exists)
 	if err != nil {
 		return err
 	}
 	if !exists {
-		return maskFailure(fmt.Sprintf("role %q does not exist; set spec.clone.maskUser", post.MaskUser))
+		return maskFailure(fmt.Sprintf("role %q does not exist; set spec.clone.maskUser", script.User))
 	}
 
-	if _, err := conn.Exec(ctx, fmt.Sprintf(createMaskLoginSQL, maskLogin, session.Quote(post.MaskUser))); err != nil {
+	if _, err := conn.Exec(ctx, fmt.Sprintf(createMaskLoginSQL, maskLogin, session.Quote(script.User))); err != nil {
 		return err
 	}
-	if err := p.runMaskScript(ctx, s, post); err != nil {
+	if err := p.runMaskScript(ctx, s, script); err != nil {
 		return err
 	}
 	if _, err := conn.Exec(ctx, "drop role "+maskLogin); err != nil {
@@ -109,21 +116,21 @@ func (p replayer) runMask(ctx context.Context, s *server, post PostRestore) (err
 	return nil
 }
 
-func (p replayer) runMaskScript(ctx context.Context, s *server, post PostRestore) error {
+func (p replayer) runMaskScript(ctx context.Context, s *server, script Mask) error {
 	const noSession, scriptFailed = 2, 3 // psql's exit statuses
 	// Results and the details of errors have rows that are not masked yet. psql would roll back an open transaction, and
 	// report success.
 	err := p.runToolWith(ctx, "", "psql", "--no-psqlrc", "--quiet", "--set=ON_ERROR_STOP=1", "--set=VERBOSITY=terse",
-		"--output", os.DevNull, "--file", post.MaskFile, "--command=commit",
-		"--host", s.dir, "--username", maskLogin, post.MaskDatabase)
+		"--output", os.DevNull, "--file", script.File, "--command=commit",
+		"--host", s.dir, "--username", maskLogin, script.Database)
 
 	exit, exited := errors.AsType[*exec.ExitError](err)
 	switch {
 	case exited && exit.ExitCode() == scriptFailed:
-		_, reason, _ := strings.Cut(err.Error(), post.MaskFile+":")
-		return maskFailure(fmt.Sprintf("line %s (it ran as %s)", reason, post.MaskUser))
+		_, reason, _ := strings.Cut(err.Error(), script.File+":")
+		return maskFailure(fmt.Sprintf("line %s (it ran as %s)", reason, script.User))
 	case exited && exit.ExitCode() == noSession:
-		return maskError{fmt.Errorf("the mask has no session as %s: %w", post.MaskUser, err)}
+		return maskError{fmt.Errorf("the mask has no session as %s: %w", script.User, err)}
 	}
 	return err
 }

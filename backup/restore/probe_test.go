@@ -43,10 +43,10 @@ func TestProbeSchema(t *testing.T) {
 	})
 }
 
-func maskOf(t *testing.T, user, script string) PostRestore {
+func maskOf(t *testing.T, user, script string) Mask {
 	file := filepath.Join(t.TempDir(), "mask.sql")
 	check(t, os.WriteFile(file, []byte(script), 0o600))
-	return PostRestore{MaskFile: file, MaskDatabase: "postgres", MaskUser: user}
+	return Mask{File: file, Database: "postgres", User: user}
 }
 
 func TestMaskHasOnlyTheRightsOfItsUser(t *testing.T) {

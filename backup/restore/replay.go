@@ -82,8 +82,8 @@ func (p replayer) replay(ctx context.Context, post PostRestore) (reached string,
 	if err := server.detach(ctx, post); err != nil {
 		return "", err
 	}
-	if post.MaskFile != "" {
-		masked, err := p.mask(ctx, server, post)
+	if post.Mask.File != "" {
+		masked, err := p.mask(ctx, server, post.Mask)
 		if err != nil {
 			return "", err
 		}

@@ -69,9 +69,7 @@ type Layout struct {
 type PostRestore struct {
 	Port         int    `json:"port,omitempty"`         // 0 if the data will not run
 	CronDatabase string `json:"cronDatabase,omitempty"` // cron.database_name
-	MaskFile     string `json:"maskFile,omitempty"`     // a psql script that runs after recovery
-	MaskDatabase string `json:"maskDatabase,omitempty"` // in which it begins
-	MaskUser     string `json:"maskUser,omitempty"`     // with whose rights
+	Mask         Mask   `json:"mask,omitzero"`
 
 	// Standbys are restored to the same point by RestoreUnpromoted, and will need the WAL from there on.
 	Standbys []model.Incarnation `json:"standbys,omitempty"`

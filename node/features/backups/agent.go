@@ -246,11 +246,9 @@ func postRestoreFor(c *model.Cluster, pg *control.Handle) restore.PostRestore {
 		return h
 	}
 
-	h.MaskFile = pg.MaskFile()
-	h.MaskUser = c.Spec.MaskUser()
-	h.MaskDatabase = "postgres"
+	h.Mask = restore.Mask{File: pg.MaskFile(), Database: "postgres", User: c.Spec.MaskUser()}
 	if declared := slices.Collect(maps.Keys(c.Spec.AllDatabases())); len(declared) == 1 {
-		h.MaskDatabase = declared[0]
+		h.Mask.Database = declared[0]
 	}
 	return h
 }
