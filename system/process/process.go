@@ -13,7 +13,6 @@ import (
 	"runtime"
 	"strconv"
 	"strings"
-	"sync"
 	"syscall"
 	"time"
 
@@ -102,18 +101,35 @@ func (l Local) withSlack(start func() error) error {
 }
 
 // WithoutNewPrivileges calls start on a thread whose children gain no rights from a set-user-ID program or from file
-// capabilities; see PR_SET_NO_NEW_PRIVS in prctl(2). They must not have a Pdeathsig, since that thread then ends.
-func WithoutNewPrivileges(start func() error) (err error) {
-	var thread sync.WaitGroup
-	thread.Go(func() {
-		defer panics.ToError(&err)
-		runtime.LockOSThread() // for good, since the flag cannot be cleared
-		if err = unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err == nil {
-			err = start()
+// capabilities; see PR_SET_NO_NEW_PRIVS in prctl(2). Calls do not wait for each other.
+func WithoutNewPrivileges(start func() error) error {
+	done := make(chan error, 1)
+	task := func() {
+		err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
+		if err == nil {
+			err = panics.Catch(start)
 		}
-	})
-	thread.Wait()
-	return err
+		done <- err
+	}
+
+	select {
+	case idleThreads <- task:
+	default:
+		go reserveThread(task)
+	}
+	return <-done
+}
+
+var idleThreads = make(chan func())
+
+// reserveThread runs a task, and then those of idleThreads. No other goroutine may get the thread, since the flag
+// cannot be cleared. Nor may it end, which would send their Pdeathsig to the processes that it has started before.
+func reserveThread(task func()) {
+	runtime.LockOSThread()
+	for {
+		task()
+		task = <-idleThreads
+	}
 }
 
 // Alive reports whether the process is running. It reaps the process if it is an exited child of the caller.
