@@ -18,6 +18,7 @@ type objectClass struct {
 	aclKind    string // the first argument of acldefault
 	properties string // the arguments of jsonb_build_object
 	printed    string // the name of a property, and an array of the SQL in it; see printed
+	scope      string // a FROM list with the columns that this SQL can name; the default is the relation
 }
 
 // createdSQL is true for an object that initdb has not created; see FirstNormalObjectId.
@@ -32,6 +33,9 @@ func sortedSQL(array string) string {
 func identitySQL(catalog, oid string) string {
 	return "(pg_identify_object('" + catalog + "'::regclass, nullif(" + oid + ", 0), 0)).identity"
 }
+
+// onlySQL returns a relation as an item of a FROM list, or null for the OID 0.
+func onlySQL(oid string) string { return "'only ' || nullif(" + oid + ", 0)::regclass" }
 
 // privilegesSQL returns an ACL as an array of texts. Who has granted a privilege is left out, and so are pgctl's roles.
 func privilegesSQL(acl string) string {
@@ -52,6 +56,7 @@ func (c objectClass) query() string {
 		acl = fmt.Sprintf("%s, acldefault('%s', %s)", c.acl, c.aclKind, cmp.Or(c.owner, "0"))
 	}
 
+	scope := cmp.Or(c.scope, onlySQL(cmp.Or(c.relation, "0::oid")))
 	class := "'" + c.catalog + "'::regclass"
 	describes := "(classoid, objoid, objsubid) = (" + class + ", o.id, o.sub)"
 	return `select i.type, i.identity, coalesce(` + identitySQL("pg_class", "o.relation") + `, ''),
@@ -68,13 +73,15 @@ func (c objectClass) query() string {
 			)) where value <> ''),
 			case when array_remove(o.texts, null) <> '{}' then jsonb_build_object('Property', o.printed,
 				'Texts', array_remove(o.texts, null), 'Relation', ` + identitySQL("pg_class", "o.relation") + `,
-				'Catalog', '` + c.catalog + `', 'OID', o.id::bigint, 'Owned', session_user = pg_get_userbyid(
-					coalesce((select relowner from pg_class where oid = o.relation), o.owner))) end
+				'Scope', o.scope, 'Catalog', '` + c.catalog + `', 'OID', o.id::bigint, 'Owned', session_user = pg_get_userbyid(
+					coalesce((select relowner from pg_class where oid = o.relation), nullif(o.owner, 0),
+						(select typowner from pg_constraint c join pg_type t on t.oid = contypid
+							where c.oid = o.id and c.tableoid = ` + class + `)))) end
 		from (select ` + cmp.Or(c.address, "o.oid, 0") + `, ` + cmp.Or(c.relation, "0::oid") + `,
 				` + cmp.Or(c.owner, "0::oid") + `, ` + acl + `, jsonb_build_object(` + c.properties + `),
-				` + cmp.Or(c.printed, "'', null::text[]") + `
+				` + cmp.Or(c.printed, "'', null::text[]") + `, ` + scope + `
 			from ` + c.catalog + ` o ` + c.joins + ` where ` + cmp.Or(c.where, createdSQL) + ` offset 0
-			) o (id, sub, relation, owner, acl, default_acl, properties, printed, texts),
+			) o (id, sub, relation, owner, acl, default_acl, properties, printed, texts, scope),
 			pg_identify_object(` + class + `, o.id, o.sub) i
 		where i.identity is not null and coalesce(i.schema, '') !~ '^"?(pg_temp|pg_toast|information_schema"?$)'
 			and not exists (select from pg_class where oid = o.relation and relpersistence = 't')`
@@ -105,7 +112,9 @@ func relationClasses() []objectClass {
 			'partition key', pg_get_partkeydef(o.oid), 'partition bound', pg_get_expr(relpartbound, o.oid),
 			'query', ` + viewSQL + `,
 			'server', ` + identitySQL("pg_foreign_server", "ftserver") + `, 'options', ` + sortedSQL("ftoptions"),
-		printed: "'query', array[" + viewSQL + "]",
+		printed: `case relkind when 'p' then 'partition key' else 'query' end,
+			array[` + viewSQL + `, substring(pg_get_partkeydef(o.oid) from '[(](.*)[)]')]`,
+		scope: "case relkind when 'p' then " + onlySQL("o.oid") + " end",
 	}, {
 		catalog: "pg_class", owner: "relowner", acl: "relacl", aclKind: "s", joins: "join pg_sequence on seqrelid = o.oid",
 		properties: `'definition', format('as %s start %s increment %s minvalue %s maxvalue %s cache %s cycle %s',
@@ -138,11 +147,15 @@ func relationClasses() []objectClass {
 			'enforcement', (select min('disabled') from pg_trigger where tgconstraint = o.oid and tgenabled in ('D', 'R'))`,
 		where: createdSQL + " and contype not in ('n', 't') and (contype <> 'f' or conparentid = 0)",
 
-		printed: "'definition', array[pg_get_expr(conbin, nullif(conrelid, 0), true)]",
+		printed: "'definition', array[pg_get_expr(conbin, conrelid, true)]",
+		scope:   "coalesce(" + onlySQL("conrelid") + ", '(select null::' || contypid::regtype || ' as value) domain')",
 	}, {
 		catalog: "pg_trigger", relation: "tgrelid",
 		where:      "not tgisinternal and coalesce(to_jsonb(o)->>'tgparentid', '0') = '0'",
 		properties: "'definition', pg_get_triggerdef(o.oid, true), 'state', tgenabled",
+		printed: `'definition', array[case when tgqual is not null then
+			substring(pg_get_triggerdef(o.oid, true) from ' WHEN [(](.*)[)] EXECUTE FUNCTION ') end]`,
+		scope: "format('%1$s old, %1$s new', " + onlySQL("tgrelid") + ")",
 	}, {
 		catalog: "pg_rewrite", relation: "ev_class", where: createdSQL + " and rulename <> '_RETURN'",
 		properties: "'query', pg_get_ruledef(o.oid, true), 'state', ev_enabled",
@@ -156,6 +169,7 @@ func relationClasses() []objectClass {
 		catalog: "pg_statistic_ext", relation: "stxrelid", owner: "stxowner",
 		properties: `'definition', pg_get_statisticsobjdef(o.oid),
 			'statistics target', nullif(to_jsonb(o)->>'stxstattarget', '-1')`,
+		printed: "'definition', array[substring(pg_get_statisticsobjdef(o.oid) from ' ON (.*) FROM ')]",
 	}}
 }
 

@@ -18,7 +18,8 @@ import (
 // printed is the SQL in a property of an object that PostgreSQL prints from a parse tree, each version in its own way.
 type printed struct {
 	Property string
-	Texts    []string // one statement, or expressions over the columns of Relation
+	Texts    []string // one statement, or expressions over the columns of Scope
+	Scope    string   // a FROM list, or empty
 	Relation string   // qualified and quoted, or empty
 	Catalog  string   // has the object
 	OID      uint32
@@ -273,8 +274,8 @@ func newStandIn(o *Object, texts []string) standIn {
 		s.setup = "create table " + table + " (like " + o.printed.Relation + ");"
 		s.create = ruleHead.ReplaceAllString(text, "${1}"+table)
 		return s
-	case o.printed.Relation != "":
-		text = "select " + text + " from only " + o.printed.Relation
+	case o.printed.Scope != "":
+		text = "select " + text + " from " + o.printed.Scope
 	case o.printed.Property != "query":
 		text = "select " + text
 	}
