@@ -208,6 +208,8 @@ func TestOnlineUpgrade(t *testing.T) {
 	s.Mirror = true
 	s.Databases = []string{"postgres", database}
 	s.followPlan()
+	s.wantNamed(fmt.Sprint(s.inspect().Warnings), "public.gtest_normal_child, public.gtest_normal_child2",
+		"get_columns_length", "set_ttdummy", " ttdummy")
 
 	// From 16 on, a child cannot generate a column that its parent stores.
 	err := s.copy()

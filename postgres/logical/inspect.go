@@ -157,7 +157,7 @@ func (s *Inspection) addDatabase(ctx context.Context, c *client, optional bool) 
 		return err
 	}
 
-	libraries, err := LibraryWarnings(ctx, c.Conn)
+	unportable, err := PortabilityWarnings(ctx, c.Conn)
 	if err != nil {
 		return err
 	}
@@ -170,7 +170,7 @@ func (s *Inspection) addDatabase(ctx context.Context, c *client, optional bool) 
 	s.Code = append(s.Code, code)
 	s.Bytes += size
 	s.Extensions = append(s.Extensions, extensions...)
-	s.Warnings = slices.Concat(s.Warnings, xidNotes, libraries)
+	s.Warnings = slices.Concat(s.Warnings, xidNotes, unportable)
 	s.XIDNotes = append(s.XIDNotes, xidNotes...)
 
 	var d Inspection

@@ -30,7 +30,7 @@ type previewRequest struct {
 
 // preview is what the primary's host knows about an online upgrade beforehand.
 type preview struct {
-	Changes     []string `json:"changes"`     // of the versions of extensions, and of libraries
+	Changes     []string `json:"changes"`     // of the versions of extensions, and what may not be copied
 	Obstacles   []string `json:"obstacles"`   // extensions that cannot be created
 	AlterSystem []string `json:"alterSystem"` // names of parameters, in lower case
 
@@ -111,7 +111,7 @@ func (w *Worker) servePreview(ctx context.Context, _ string, r previewRequest) (
 			return p, err
 		}
 		changes, obstacles := found.extensions.Review(available, nil)
-		p.Changes = slices.Concat(p.Changes, changes, found.libraries)
+		p.Changes = slices.Concat(p.Changes, changes, found.unportable)
 		p.Obstacles = append(p.Obstacles, obstacles...)
 
 		if needed := found.code.Consents(r.Major); len(needed) > 0 {
@@ -126,7 +126,7 @@ func (w *Worker) servePreview(ctx context.Context, _ string, r previewRequest) (
 // databaseContents is what a preview reads in each database.
 type databaseContents struct {
 	extensions logical.Extensions
-	libraries  []string // warnings
+	unportable []string // warnings
 	code       logical.OwnersCode
 }
 
@@ -141,7 +141,7 @@ func readDatabase(ctx context.Context, pg *control.Handle, database string) (fou
 	if err != nil {
 		return found, err
 	}
-	found.libraries, err = logical.LibraryWarnings(ctx, conn)
+	found.unportable, err = logical.PortabilityWarnings(ctx, conn)
 	if err != nil {
 		return found, err
 	}
