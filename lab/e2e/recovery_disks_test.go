@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/lab/oracle"
 	"github.com/pgctl/pgctl/model"
@@ -76,6 +77,10 @@ func (r *recoveryRound) loseAllDisks() {
 			restart()
 		}
 		waitForHosts(r.t)
+		eventually(r.t, "the loss is noticed", func() (bool, string) { // until then, a silent host refuses the restore
+			status := readStatus(r.t, r.name)
+			return status.Health == api.LevelDown, status.Summary
+		})
 		r.do("", "restore", r.name, "--to-time", formatTarget(at), "--confirm", r.name, operationTimeout)
 	})
 	r.undoable = false
