@@ -228,7 +228,8 @@ func (v *view) rehearsalNotes() []string {
 		case slices.Contains(m.Accepted(), r.Differences[n].Name()):
 			text = "accepted: " + text
 		default:
-			text += "; remove that, or pass --accept '" + strings.ReplaceAll(r.Differences[n].Name(), "'", `'\''`) + "'"
+			name := strings.ReplaceAll(r.Differences[n].Name(), "'", `'\''`)
+			text += "; to go on regardless, pass --accept '" + name + "'"
 		}
 		notes = append(notes, text)
 	}
