@@ -24,23 +24,24 @@ func TestOnlineUpgradeIsRehearsed(t *testing.T) {
 		create table parent (a int); create table child (c int) inherits (parent); alter table parent add b int;
 		create table document (id int not null unique, tags text[], body xml);
 		alter database app set array_nulls = off; alter database app set xmloption = document`)
+	const uncopied = "work_mem"
+	s.exec(admin, "alter system set "+uncopied+" = '9MB'")
+	s.exec(admin, "select pg_reload_conf()")
 	raiseVersion(t, text, 16)
 	awaitMigration(t, s.name, "the rehearsal", func(m *model.Migration) bool { return m != nil && m.Rehearsal != nil })
 	awaitReady(t, s.name, "upgrade", "cutover")
 	link := migrationOf(t, s.name).Link
 
-	const child = "app/public.child"
 	s.awaitProblem("migration-differs")
-	wantOutput(t, mustRun(t, "upgrade", "cutover", s.name, "--dry-run"), "expected pause", "--accept '"+child+"'")
-	wantOutput(t, mustFail(t, "", "upgrade", "cutover", s.name, "--yes"),
-		child+" differs in its columns", "nothing is lost")
+	wantOutput(t, mustRun(t, "upgrade", "cutover", s.name, "--dry-run"), "expected pause", "--accept '"+uncopied+"'")
+	wantOutput(t, mustFail(t, "", "upgrade", "cutover", s.name, "--yes"), uncopied+" differs", "nothing is lost")
 	awaitReady(t, s.name, "upgrade", "cutover")
 	s.exec(admin, `comment on table customer is 'version 7'; alter table customer alter name set statistics 1000;
 		insert into document values (1, array[null], xmlparse(content 'a<b/>'))`)
 	if migrationOf(t, s.name).Link != link {
 		t.Error("the copy has started over")
 	}
-	out := mustRun(t, "upgrade", "cutover", s.name, "--accept", child, "--yes")
+	out := mustRun(t, "upgrade", "cutover", s.name, "--accept", uncopied, "--yes")
 	if strings.Contains(out, "public.document") {
 		t.Errorf("a table with a unique index was not replicated:\n%s", out)
 	}
@@ -51,6 +52,7 @@ func TestOnlineUpgradeIsRehearsed(t *testing.T) {
 		majorVersion:                 "16",
 		countLeftovers:               "0",
 		"select count(*) from queue": "50",
+		"row_to_json(json_populate_record(null::child, '{}'))::text":                                    `{"a":null,"c":null,"b":null}`,
 		"has_table_privilege('app', 'totals', 'select') || obj_description('customer'::regclass)":       "trueversion 7",
 		"select max(attstattarget) from pg_attribute":                                                   "1000",
 		"select body::text from document where tags[1] is null":                                         "a<b/>",
