@@ -46,7 +46,8 @@ type FormerOwner struct {
 	Scope    string   `json:"scope,omitempty"` // Patroni's name of the cluster; empty for a plain server
 	SystemID string   `json:"systemID"`
 	Timeline Timeline `json:"timeline"`
-	Members  []Member `json:"members"` // the primary first
+	Members  []Member `json:"members"`            // the primary first
+	Archived bool     `json:"archived,omitempty"` // its archive command worked
 }
 
 // MemberOn returns the member that is on a host.
@@ -56,6 +57,9 @@ func MemberOn(members []Member, host string) (Member, bool) {
 	}
 	return Member{}, false
 }
+
+// AdoptionEpoch is the first epoch of an adopted cluster, whatever its timeline.
+const AdoptionEpoch Epoch = 1
 
 // AdoptedLeadership returns the first leadership of an adopted cluster. Its rule has only standbys that hold the
 // primary's shutdown checkpoint, and so every commit. Failover is paused, because a standby whose agent is faster than
@@ -76,15 +80,15 @@ func (c *Cluster) AdoptedLeadership() Leadership {
 		Cluster:     c.Name,
 		Mode:        c.Spec.Durability.Mode,
 		Paused:      true,
-		Epoch:       1,
-		SteadyEpoch: 1,
+		Epoch:       AdoptionEpoch,
+		SteadyEpoch: AdoptionEpoch,
 		Phase:       Steady,
 		Primary:     primary.Incarnation,
 		Rule:        rule,
 		SystemID:    owner.SystemID,
 		History: []TimelineRecord{{
 			Timeline: owner.Timeline,
-			Epoch:    1,
+			Epoch:    AdoptionEpoch,
 			Primary:  primary.Incarnation,
 			State:    TimelineSteady,
 			Reason:   "cluster adopted",

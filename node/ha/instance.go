@@ -82,6 +82,14 @@ func (l Local) AcceptsTimeline(leadership *model.Leadership, t model.Timeline) b
 // (P12).
 func (l Local) halfRewound() bool { return l.RewindEpoch != 0 && !l.Rewound }
 
+// RecordAdoption updates l for the data of an adopted member. It has reached its timeline in the first epoch, like an
+// instance that has followed or become the primary of that.
+func (l *Local) RecordAdoption(owner *model.FormerOwner) {
+	l.SystemID = owner.SystemID
+	l.MaxTimeline = owner.Timeline
+	l.Promise = max(l.Promise, model.AdoptionEpoch)
+}
+
 // RecordFollow updates l for a Follow or CatchUp step. The result must be durable before streaming begins.
 func (l *Local) RecordFollow(s Step) {
 	l.Promise, l.RewindEpoch, l.Rewound, l.PendingEpoch = max(l.Promise, s.Epoch), 0, false, 0

@@ -29,10 +29,7 @@ func moveIn(e env, state *stateStore, c *model.Cluster) error {
 		}
 	}
 
-	return state.updateLocal(func(l *ha.Local) {
-		l.SystemID = owner.SystemID
-		l.MaxTimeline = owner.Timeline
-	})
+	return state.updateLocal(func(l *ha.Local) { l.RecordAdoption(owner) })
 }
 
 // ownSlotCopies takes over the copies that Patroni keeps of its permanent logical slots. They would count as a user's

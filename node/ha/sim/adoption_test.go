@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/ha"
 )
 
 // newAdopted returns a world right after the commit of an adoption. The members are stopped, and that on host 2 lacks
@@ -15,12 +16,18 @@ func newAdopted(seed uint64) *World {
 	w.powerOff(2)
 	w.Run(w.now + time.Second)
 	w.runAs(model.DesiredStopped)
-	checkpoints := []model.LSN{2, 2, 1}
+	w.takeOver(1, []int{0, 1, 2}, []model.LSN{2, 2, 1})
+	w.boot(2)
+	return w
+}
 
+// takeOver commits the adoption of stopped members, given by their hosts with the primary's first.
+func (w *World) takeOver(timeline model.Timeline, hosts []int, checkpoints []model.LSN) *model.FormerOwner {
 	now := w.raft.latest()
-	owner := model.FormerOwner{SystemID: now.leadership.SystemID, Timeline: 1}
-	for h, i := range now.instances {
-		m := model.Member{Instance: i.Name, Incarnation: i.Incarnation, Checkpoint: checkpoints[h]}
+	owner := model.FormerOwner{SystemID: now.leadership.SystemID, Timeline: timeline}
+	for n, h := range hosts {
+		i := now.instances[h]
+		m := model.Member{Instance: i.Name, Incarnation: i.Incarnation, Checkpoint: checkpoints[n]}
 		owner.Members = append(owner.Members, m)
 	}
 	c := model.Cluster{Name: cluster}
@@ -30,10 +37,38 @@ func newAdopted(seed uint64) *World {
 
 	adopted := c.AdoptedLeadership()
 	adopted.Serving = true
+	clear(w.oracle.ackerByEpoch) // the former owner's epochs only stand for its past
 	w.raft.commit(state{leadership: adopted, instances: now.instances})
 	w.replicate(w.raft.leader)
-	w.boot(2)
-	return w
+	return &owner
+}
+
+// The former owner has switched over long ago, so nothing but the adoption vouches for the members' timeline.
+func TestAdoptionOnLaterTimeline(t *testing.T) {
+	for seed := range uint64(10) {
+		w := New(Options{Seed: seed + 1, Instances: 3, Acks: 1, WriteInterval: time.Second, FaultInterval: time.Hour})
+		w.Run(w.now + 20*time.Second)
+		w.switchOverTo(1)
+		w.Run(w.now + 20*time.Second)
+		w.runAs(model.DesiredStopped)
+
+		w.originsRemoved = true
+		owner := w.takeOver(2, []int{1, 0, 2}, []model.LSN{2, 2, 2})
+		for h := range owner.Members {
+			w.killDaemon(h)
+			w.hosts[h].disk = disk{runtimeConfig: runtimeConfig{names: namesBlocking}}
+			w.updateLocal(h, func(l *ha.Local) { l.RecordAdoption(owner) })
+			w.hosts[h].untried = true
+			w.startDaemon(h)
+		}
+		w.Run(w.now + 10*time.Second)
+
+		adopted := w.now
+		w.runAs(model.DesiredRunning)
+		if w.Tally.Counts["directory kept aside"] > 0 || w.oracle.lastAckAt < adopted || w.Violation() != "" {
+			t.Fatalf("seed %d: counts: %v; violation: %q\n%s", w.Seed, w.Tally.Counts, w.Violation(), w.Dump())
+		}
+	}
 }
 
 // The primary's host is lost at any moment of its first start. The first rule must allow a failover that keeps the

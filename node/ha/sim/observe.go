@@ -128,7 +128,7 @@ func (w *World) observeStandby(h int, o *ha.Observation) {
 	} else {
 		a.replayDonePolls = 0
 	}
-	if o.ReplayDone = a.replayDonePolls > 1; o.ReplayDone {
+	if o.ReplayDone = a.replayDonePolls > 1; o.ReplayDone && !w.originsRemoved {
 		o.Origins = p.wal.origins(p.replayed)
 	}
 	switch {
