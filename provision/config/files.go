@@ -46,8 +46,8 @@ func (c *Daemon) PostgresCertificateFile() string {
 	return filepath.Join(filepath.Dir(c.TLS.Cert), "postgres.pem")
 }
 
-// PoolerDir returns the directory of the poolers' files. Under root it is outside SocketDir, because systemd gives
-// everything in there to root whenever the daemon starts, and PgBouncer could no longer read its files.
+// PoolerDir returns the directory of the poolers' files. Under root it is outside SocketDir, to which PostgreSQL can
+// write.
 func (c *Daemon) PoolerDir() string {
 	if os.Getuid() != 0 {
 		return filepath.Join(c.SocketDir, "pool")
