@@ -122,3 +122,27 @@ func TestExistingLogins(t *testing.T) {
 	waitForLogin(t, as("alice", "servers"), "certificate revoked")
 	waitHealthy(t, "vault", 1)
 }
+
+// The rehearsal copies the instance in a job, although no member has the root of its certificate.
+func TestMajorUpgradeKeepsHostCertificate(t *testing.T) {
+	rareCase(t, "upgrade")
+
+	installForUpgrade(t, binOf(t, 18))
+	dir := archiveDir(t)
+	issue := exec.Command("sh", "-ec", `openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 90 \
+		-subj /CN=db.example.org -keyout host.key -out host.crt; chmod 644 host.key`)
+	issue.Dir = dir
+	if out, err := issue.CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+
+	files := fmt.Sprintf("certificateFile: %[1]s/host.crt, privateKeyFile: %[1]s/host.key", dir)
+	text := manifest("vault", 2, "pgctl: {hostTLS: {"+files+"}}")
+	apply(t, text)
+	waitHealthy(t, "vault", 1)
+	apply(t, atVersion(text, 18))
+
+	password := strings.TrimSpace(mustRun(t, "role", "password", "vault", "app"))
+	waitForLogin(t, "user=app password="+password+" sslmode=verify-full sslrootcert="+dir+"/host.crt", "logged in as app")
+	waitForResult(t, dsn(t, "vault"), majorVersion, "18")
+}

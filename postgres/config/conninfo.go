@@ -20,7 +20,7 @@ type Upstream struct {
 	// Files reads Passfile and CA as the OS user who controls them. The daemon needs it to connect by itself.
 	Files interface{ ReadFile(string) ([]byte, error) } `json:"-"`
 
-	anyCertificate bool
+	AnyCertificate bool // see WithAnyCertificate
 
 	Outside *Outside // set in a standby cluster, whose data has no ReplicationRole of its own
 }
@@ -28,7 +28,7 @@ type Upstream struct {
 // WithAnyCertificate returns u for a server whose certificate has no known CA. Channel binding still authenticates it:
 // SCRAM proves that the other end of this TLS connection has the verifier of the cluster's random password.
 func (u Upstream) WithAnyCertificate() Upstream {
-	u.anyCertificate = true
+	u.AnyCertificate = true
 	u.CA = ""
 	return u
 }
@@ -86,7 +86,7 @@ func conninfo(u Upstream, libpq bool) string {
 	}
 
 	sslMode := "verify-ca"
-	if u.anyCertificate {
+	if u.AnyCertificate {
 		sslMode = "require"
 	}
 
