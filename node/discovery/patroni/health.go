@@ -68,6 +68,15 @@ func (s *Service) serve(w http.ResponseWriter, r *http.Request, key service.Key)
 	}
 }
 
+// PassesWhenHealthy reports whether an instance that serves in its role, and does not lag, passes the health check at
+// path, such as "replica".
+func PassesWhenHealthy(c *model.Cluster, l *model.Leadership, name string, i model.Incarnation, path string) bool {
+	m := member{name: name, cluster: *c, leadership: *l}
+	m.Role = node.Role{Open: true, Primary: i == l.Primary}
+	m.Report = ha.Report{Incarnation: i, State: ha.Running}
+	return m.passes(path, nil)
+}
+
 // passes reports whether the health check at path succeeds. An unknown path fails, as in Patroni.
 func (m *member) passes(path string, query url.Values) bool {
 	switch path {
@@ -93,8 +102,8 @@ func (m *member) passes(path string, query url.Values) bool {
 		ok = replica && role == roleSync
 	case "quorum":
 		ok = replica && role != roleReplica
-	case "async", "asynchronous":
-		ok = replica && role == roleReplica
+	case "async", "asynchronous": // a member of a quorum may lack any commit, too
+		ok = replica && role != roleSync
 	case "read-only-sync", "read-only-synchronous":
 		ok = m.ServesWrites() || (replica && role == roleSync)
 	case "read-only-quorum":

@@ -38,7 +38,7 @@ func TestHealthPaths(t *testing.T) {
 		change func(*member)
 		want   string
 	}{
-		"quorum standby": {func(*member) {}, "replica read-only quorum read-only-quorum health liveness"},
+		"quorum standby": {func(*member) {}, "replica read-only quorum async read-only-quorum health liveness"},
 		"sync standby": {
 			func(m *member) {
 				m.leadership.Rule.Acks = 2
