@@ -2,6 +2,7 @@ package model
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 )
 
@@ -62,6 +63,17 @@ const (
 func (d *Data) SlotLossSteps() (steps []string) {
 	for _, s := range d.LogicalSlots {
 		steps = append(steps, "logical slot "+s.Name+" may be lost; its consumer then fails until it starts over")
+	}
+	return steps
+}
+
+// StreamingClientSteps is like [Data.SlotLossSteps] for the declared physical slots.
+func (s *ClusterSpec) StreamingClientSteps() (steps []string) {
+	for _, name := range slices.Sorted(maps.Keys(s.Slots)) {
+		if !s.Slots[name].Logical() {
+			steps = append(steps, "the client of physical slot "+name+" may have WAL that the cluster no longer has; it "+
+				"then fails until it starts over (barman receive-wal --reset), and needs a new base backup")
+		}
 	}
 	return steps
 }

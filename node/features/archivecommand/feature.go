@@ -20,7 +20,7 @@ var codeFailing = problems.Declare("archive-command-failing",
 // New returns the feature.
 func New() feature.Feature {
 	return feature.Feature{
-		Planner: feature.Planner{Prepare: []feature.Step{checkPlan}},
+		Planner: feature.Planner{Prepare: []feature.Step{checkPlan}, Review: []feature.ReviewFunc{warnOfUpgrade}},
 		Health: []health.Rules{{
 			Owner:    "archivecommand",
 			Problems: problems,
@@ -46,6 +46,16 @@ func checkPlan(p *feature.Plan) (warnings []string, err error) {
 			source.Name)
 	}
 	return nil, nil
+}
+
+// warnOfUpgrade names what the team must do, since backup tools keep the WAL of each system identifier apart.
+func warnOfUpgrade(p *feature.Plan) (warnings []string) {
+	spec := &p.Wanted.Spec
+	if p.Current == nil || spec.Version <= p.Current.Spec.Version || spec.ArchiveCommand == "" {
+		return nil
+	}
+	return []string{model.ArchiveCommandField + " will get the WAL of a new system identifier, and fails if its tool " +
+		"rejects that; right after the upgrade, tell the tool (pgbackrest stanza-upgrade), and take a full backup with it"}
 }
 
 func checkHealth(h *health.Check) {

@@ -64,7 +64,7 @@ func (h handlers) restore(w http.ResponseWriter, r *http.Request, request api.Re
 		if warning := LastWALWarning(state, pending.Origin, h.live); warning != "" {
 			plan.Summary += "; " + warning
 		}
-		plan.Steps = append(plan.Steps, c.Status.Data.SlotLossSteps()...)
+		plan.Steps = slices.Concat(plan.Steps, c.Status.Data.SlotLossSteps(), c.Spec.StreamingClientSteps())
 	}
 	plan.Index = state.Index()
 	plan.Revision = c.Revision
