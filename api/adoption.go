@@ -25,13 +25,22 @@ type AdoptionPlan struct {
 	Manifest string            `json:"manifest"`
 	Owner    model.FormerOwner `json:"owner"`
 	Refusals []string          `json:"refusals,omitempty"`
-	Warnings []string          `json:"warnings,omitempty"` // what would change or break
+	Changes  []AdoptionChange  `json:"changes,omitempty"`
+	Warnings []string          `json:"warnings,omitempty"` // what else would change or break
 	Risks    []string          `json:"risks,omitempty"`    // that the cluster runs today
 
 	// NeedsRecovery is true if no server runs in the data directory, so that the rest is unknown.
 	NeedsRecovery bool `json:"needsRecovery,omitempty"`
 	// Operation is the adoption, if it has begun.
 	Operation model.OperationID `json:"operation,omitempty"`
+}
+
+// AdoptionChange is a difference that clients, load balancers or monitoring can see after an adoption.
+type AdoptionChange struct {
+	Subject string   `json:"subject"` // the name of a parameter, or words such as "health check /sync"
+	Before  string   `json:"before"`
+	After   string   `json:"after"` // in parentheses if only the instance will know it
+	Hosts   []string `json:"hosts"`
 }
 
 // ReleaseRequest is the body of POST /v1/clusters/{name}/release.

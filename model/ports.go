@@ -53,11 +53,7 @@ func WithListenAddresses(own string, further []string) []string {
 
 	var all []string
 	for _, address := range append([]string{own}, further...) {
-		wildcard := "0.0.0.0"
-		if addr, _ := netip.ParseAddr(address); addr.Is6() {
-			wildcard = "::"
-		}
-		if slices.Contains(further, wildcard) {
+		if wildcard := wildcardOf(address); slices.Contains(further, wildcard) {
 			address = wildcard
 		}
 		if !slices.Contains(all, address) {
@@ -65,4 +61,12 @@ func WithListenAddresses(own string, further []string) []string {
 		}
 	}
 	return all
+}
+
+// wildcardOf returns the address that stands for all of the same family.
+func wildcardOf(address string) string {
+	if addr, _ := netip.ParseAddr(address); addr.Is6() {
+		return "::"
+	}
+	return "0.0.0.0"
 }

@@ -150,11 +150,22 @@ func (c *Cluster) ClaimedAddresses() []string {
 	return all
 }
 
-// ListensOnVirtualIPs reports whether PostgreSQL itself must accept connections on a virtual IP.
+// ListensOnVirtualIPs reports whether PostgreSQL must listen on all addresses for the sake of a virtual IP, because
+// ListenAddresses lacks the wildcard of its family.
 func (s *ClusterSpec) ListensOnVirtualIPs() bool {
-	_, primary := s.VirtualIPs[ServicePrimary]
-	_, replica := s.VirtualIPs[ServiceReplica]
-	return primary || replica
+	isMissed := func(address string) bool { return !slices.Contains(s.ListenAddresses, wildcardOf(address)) }
+	for _, service := range []Service{ServicePrimary, ServiceReplica} {
+		fixed, wanted := s.VirtualIPs[service]
+		if wanted && (len(fixed) == 0 || slices.ContainsFunc(fixed, isMissed)) {
+			return true
+		}
+	}
+	return false
+}
+
+// ListensOn returns the listen_addresses of an instance on the host with the given address.
+func (s *ClusterSpec) ListensOn(host string) []string {
+	return WithListenAddresses(ListenAddress(host, s.ListensOnVirtualIPs()), s.ListenAddresses)
 }
 
 // ListenAddress returns the address on which a service of the host with the given address listens. A virtual IP is

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 
 	"github.com/urfave/cli/v2"
 
@@ -107,6 +108,13 @@ func printAdoptionPlan(w io.Writer, plan api.AdoptionPlan) {
 	printMembers(w, "# ", plan.Owner.Members)
 	for _, text := range plan.Risks {
 		fmt.Fprintf(w, "# at risk today: %s\n", text)
+	}
+	for _, c := range plan.Changes {
+		fmt.Fprintf(w, "# change: %s: %q -> %q", c.Subject, c.Before, c.After)
+		if len(c.Hosts) < len(plan.Owner.Members) {
+			fmt.Fprint(w, " on ", strings.Join(c.Hosts, ", "))
+		}
+		fmt.Fprintln(w)
 	}
 	for _, text := range plan.Warnings {
 		fmt.Fprintf(w, "# warning: %s\n", text)

@@ -222,12 +222,11 @@ func effectiveParameters(spec model.ClusterSpec) map[string]string {
 func (c *configurator) settings(spec model.ClusterSpec, st *protocolState) (config.Settings, error) {
 	rc := st.runtime
 	port, members := c.cluster.endpoints()
-	listen := model.WithListenAddresses(model.ListenAddress(c.listen, spec.ListensOnVirtualIPs()), spec.ListenAddresses)
 	settings := config.Settings{
 		Major:           spec.Version,
 		Instance:        c.self.Name,
 		Port:            port,
-		Listen:          strings.Join(listen, ","),
+		Listen:          strings.Join(spec.ListensOn(c.listen), ","),
 		SocketDir:       strings.Join(append([]string{c.socketDir}, spec.SocketDirs...), ","),
 		TLS:             c.pg.TLS(),
 		Parameters:      effectiveParameters(spec),

@@ -18,6 +18,11 @@ func IsOn(value string) bool {
 	return slices.Contains(onValues, strings.ToLower(strings.TrimSpace(value)))
 }
 
+// IsOff is like IsOn for false.
+func IsOff(value string) bool {
+	return slices.Contains(offValues, strings.ToLower(strings.TrimSpace(value)))
+}
+
 // redundant lists, for Guarded parameters, the values that ask for what pgctl does anyway.
 var redundant = map[string][]string{
 	"password_encryption":           {"scram-sha-256"},

@@ -19,7 +19,7 @@ func TestDefaultsFitTheDisks(t *testing.T) {
 		"declared":       {Settings{Disks: small, Parameters: large}, [3]string{"-1", "4GB", "1GB"}},
 		"tuned":          {Settings{Disks: tuned, Parameters: large}, [3]string{"-1", "1024MB", "256MB"}},
 	} {
-		values, err := c.settings.parameters()
+		values, err := c.settings.Values()
 		got := [3]string{values["temp_file_limit"], values["max_wal_size"], values["min_wal_size"]}
 		if err != nil || got != c.want {
 			t.Errorf("%s: %q, want %q: %v", name, got, c.want, err)

@@ -54,6 +54,13 @@ var situational = []string{
 	"wal_init_zero", "wal_recycle",
 }
 
+// HostDependent lists the parameters whose default pgctl derives from the disks and the programs of a host, although
+// its work does not depend on them.
+var HostDependent = []string{"max_wal_size", "shared_preload_libraries", "temp_file_limit", "wal_compression"}
+
+// Preferences returns the names of the parameters for which pgctl has a default of its own.
+func Preferences() []string { return slices.Concat(slices.Sorted(maps.Keys(defaults)), HostDependent) }
+
 // IsOwnChoice reports whether an instance can have this value of a parameter although its manifest does not set it.
 func IsOwnChoice(name, value string) bool {
 	own, hasDefault := defaults[name]
@@ -72,7 +79,7 @@ func Render(s Settings) (Files, error) {
 			WithHint("supported versions are %d to %d", OldestMajor, NewestMajor)
 	}
 
-	values, err := s.parameters()
+	values, err := s.Values()
 	if err != nil {
 		return Files{}, err
 	}
@@ -96,8 +103,9 @@ func Render(s Settings) (Files, error) {
 	return f, nil
 }
 
-// parameters merges defaults, user parameters and managed settings, in increasing order of precedence.
-func (s Settings) parameters() (map[string]string, error) {
+// Values returns the parameters of postgresql.conf by name: defaults, user parameters and managed settings, in
+// increasing order of precedence. It returns model.CodeInvalid for an invalid user parameter.
+func (s Settings) Values() (map[string]string, error) {
 	values := maps.Clone(defaults)
 	values["max_slot_wal_keep_size"] = cmp.Or(s.SlotWALKeep, "4GB")
 	if s.Shortage.KeepUnarchived {

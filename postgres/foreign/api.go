@@ -62,6 +62,20 @@ func (p *Patroni) Status(ctx context.Context) (s Status, err error) {
 
 // Get decodes a document of the member's API, such as /cluster. It fails unless that responds with 200 within 10 s.
 func (p *Patroni) Get(ctx context.Context, path string, document any) error {
+	// Patroni sends no length, and may end TLS abruptly. JSON shows by itself whether it is complete.
+	return p.get(ctx, path, func(body io.Reader) error { return json.NewDecoder(body).Decode(document) })
+}
+
+// Passes reports whether the health check at path responds with 200 within 10 s.
+func (p *Patroni) Passes(ctx context.Context, path string) bool {
+	discard := func(body io.Reader) error {
+		_, _ = io.Copy(io.Discard, body) // Patroni logs a client that leaves early
+		return nil
+	}
+	return p.get(ctx, path, discard) == nil
+}
+
+func (p *Patroni) get(ctx context.Context, path string, read func(io.Reader) error) error {
 	transport, err := p.transport()
 	if err != nil {
 		return fmt.Errorf("load the client certificate for Patroni's API: %w", err)
@@ -88,8 +102,7 @@ func (p *Patroni) Get(ctx context.Context, path string, document any) error {
 		return fmt.Errorf("GET %s: %s", url, response.Status)
 	}
 
-	// Patroni sends no length, and may end TLS abruptly. JSON shows by itself whether it is complete.
-	if err := json.NewDecoder(io.LimitReader(response.Body, maxResponse)).Decode(document); err != nil {
+	if err := read(io.LimitReader(response.Body, maxResponse)); err != nil {
 		return fmt.Errorf("GET %s: %w", url, err)
 	}
 	return nil

@@ -35,6 +35,16 @@ func answer(yes bool) Answer {
 // Rules are the lines of a file, of which the first that matches decides.
 type Rules []Rule
 
+// ParseValid returns the rules of those lines that [Parse] accepts.
+func ParseValid(lines []string) (rules Rules) {
+	for _, line := range lines {
+		if rule, err := Parse(line); err == nil {
+			rules = append(rules, rule)
+		}
+	}
+	return rules
+}
+
 // Admits tells whether the attempt gets as far as authentication. It returns Maybe if that depends on what only the
 // server knows: memberships in roles, host names, its networks, regular expressions or GSSAPI.
 func (rules Rules) Admits(a Attempt) Answer {

@@ -107,7 +107,7 @@ func (h handlers) newAdoption(ctx context.Context, request api.AdoptionRequest) 
 	}
 	plan.Refusals = append(plan.Refusals, h.takenSecrets(found)...)
 	if len(plan.Refusals) == 0 && !plan.NeedsRecovery {
-		h.checkManifest(ctx, &found.Cluster, &plan)
+		h.checkManifest(ctx, &found, &plan)
 	}
 
 	switch {
@@ -130,9 +130,13 @@ func (h handlers) newAdoption(ctx context.Context, request api.AdoptionRequest) 
 	return plan, err
 }
 
-// checkManifest adds what pgctl diff says about the manifest.
-func (h handlers) checkManifest(ctx context.Context, derived *model.Cluster, plan *api.AdoptionPlan) {
-	result, err := h.apply(ctx, derived, plan, true)
+// checkManifest adds what pgctl diff says about the manifest, and how the cluster that it yields differs from today's.
+func (h handlers) checkManifest(ctx context.Context, found *preflight.Result, plan *api.AdoptionPlan) {
+	var planned model.Cluster
+	result, err := h.apply(context.WithValue(ctx, plannedKey{}, &planned), &found.Cluster, plan, true)
+	if err == nil {
+		plan.Changes, err = found.Changes(&planned)
+	}
 	if err != nil {
 		plan.Refusals = append(plan.Refusals, strings.Join(strings.Fields(err.Error()), " "))
 	}
@@ -168,6 +172,16 @@ func (h handlers) storeSecrets(ctx context.Context, found preflight.Result) erro
 
 // examinedKey is the context key of the cluster as it runs, with its FormerOwner. No request from outside has one.
 type examinedKey struct{}
+
+// plannedKey is the context key of the cluster into which notePlanned copies the one that would be stored.
+type plannedKey struct{}
+
+func notePlanned(p *feature.Plan) (warnings []string) {
+	if planned, isAdoption := p.Context.Value(plannedKey{}).(*model.Cluster); isAdoption {
+		*planned = *p.Wanted
+	}
+	return nil
+}
 
 func (h handlers) apply(
 	ctx context.Context, derived *model.Cluster, plan *api.AdoptionPlan, dryRun bool,

@@ -7,6 +7,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/node/features/adoption/plain"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/node/successor"
@@ -147,4 +148,16 @@ func obstaclesForPatroni(owner *model.FormerOwner, l *model.Leadership, instance
 		}
 	}
 	return all
+}
+
+// warnOfUpgrade says in the plan of a major upgrade what obstaclesForPatroni will say afterwards.
+func warnOfUpgrade(p *feature.Plan) (warnings []string) {
+	if p.Current == nil || p.Wanted.Spec.Version <= p.Current.Spec.Version {
+		return nil
+	}
+	if owner := p.Current.Status.FormerOwner; owner == nil || owner.Scope == "" {
+		return nil
+	}
+	return []string{"after the upgrade, pgctl release cannot give the cluster back to Patroni, which knows another " +
+		"system identifier; only pgctl release --plain remains"}
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/node/health"
 	"github.com/pgctl/pgctl/node/health/healthtest"
 )
@@ -45,6 +46,20 @@ func TestReleaseReturnsTodaysInstancesToTheirFormerPaths(t *testing.T) {
 	}
 	if plan := planOf(v, true); plan.Scope != "" || plan.Members[0].DataDir != "" {
 		t.Errorf("a plain release goes back to Patroni: %+v", plan)
+	}
+}
+
+func TestPlanOfUpgradeNamesTheEndOfTheWayBack(t *testing.T) {
+	current := adopted().Cluster
+	wanted := *current
+	p := &feature.Plan{Current: current, Wanted: &wanted}
+	if got := warnOfUpgrade(p); got != nil {
+		t.Errorf("without an upgrade: %q", got)
+	}
+
+	wanted.Spec.Version++
+	if warnOfUpgrade(p) == nil {
+		t.Error("the plan of an upgrade has no warning")
 	}
 }
 

@@ -62,7 +62,7 @@ func (s supervisor) superviseStep(key service.Key) service.Step {
 			return 0, nil
 		}
 
-		problem, isDue := s.judge(state, &c, clock.SinceBoot()-began)
+		problem, isDue := s.judge(ctx, state, &c, clock.SinceBoot()-began)
 		if !isDue || (problem == reported && !o.MaySkip()) {
 			return superviseInterval, nil
 		}
@@ -75,7 +75,9 @@ func (s supervisor) superviseStep(key service.Key) service.Step {
 }
 
 // judge reports whether there is something to say about a step that has lasted for age.
-func (s supervisor) judge(state *raftstore.State, c *model.Cluster, age time.Duration) (problem string, isDue bool) {
+func (s supervisor) judge(
+	ctx context.Context, state *raftstore.State, c *model.Cluster, age time.Duration,
+) (problem string, isDue bool) {
 	o := c.Status.OwnerChange
 	switch o.Step {
 	case model.StepStart:
@@ -87,10 +89,13 @@ func (s supervisor) judge(state *raftstore.State, c *model.Cluster, age time.Dur
 	case model.StepVerify:
 		status := s.status(state, c)
 		l, _ := state.Leadership(c.Name) // a switchover hides other problems
-		if l.Phase == model.Steady && status.WithoutWarnings().Health == api.LevelHealthy {
-			return "", true
+		if l.Phase != model.Steady || status.WithoutWarnings().Health != api.LevelHealthy {
+			return status.Summary, age > verifyTimeout
 		}
-		return status.Summary, age > verifyTimeout
+		if problem := s.unprovenArchive(ctx, state, c); problem != "" {
+			return problem, age > verifyTimeout
+		}
+		return rebuiltMember(state, o.Members), true
 	default:
 		return awaitedHosts(o, s.HostStatus())
 	}

@@ -60,7 +60,7 @@ func TestWhenFailoverResumesAfterAnAdoption(t *testing.T) {
 			LiveStatus: func(string) []api.LiveStatus { return []api.LiveStatus{{Incarnation: c.open, Open: true}} },
 			HostStatus: func() map[string]ha.HostStatus { return map[string]ha.HostStatus{"db1": {State: c.host}} },
 		}}
-		if _, got := s.judge(nil, &cluster, c.age); got != c.want {
+		if _, got := s.judge(t.Context(), nil, &cluster, c.age); got != c.want {
 			t.Errorf("%+v: got %v", c, got)
 		}
 	}

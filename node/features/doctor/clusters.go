@@ -116,21 +116,11 @@ func accessProblem(c cluster) (message, fix string) {
 	switch {
 	case len(c.Spec.HBA) == 0 && len(c.Spec.SourceRanges) == 0:
 		return "only the cluster's own hosts may connect", "set spec.allowedSourceRanges"
-	case len(c.Spec.HBA) > 0 && !admitsRemote(c.Spec.HBA) &&
+	case len(c.Spec.HBA) > 0 && !hba.ParseValid(c.Spec.HBA).AdmitsRemote() &&
 		(!c.Spec.Pooler.Enabled() || len(c.Spec.SourceRanges) == 0):
 		return "no line of pg_hba admits clients from other machines", "add one to spec.patroni.pg_hba"
 	}
 	return "", ""
-}
-
-func admitsRemote(lines []string) bool {
-	var rules hba.Rules
-	for _, line := range lines {
-		if rule, err := hba.Parse(line); err == nil {
-			rules = append(rules, rule)
-		}
-	}
-	return rules.AdmitsRemote()
 }
 
 func tuningProblem(c cluster) (message, fix string) {

@@ -8,9 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgctl/pgctl/internal/redact"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/foreign"
 )
 
@@ -27,9 +25,10 @@ func (j *judgement) derive() {
 	j.deriveVirtualIPs()
 	j.deriveEndpoints()
 	j.deriveParameters()
-	j.deriveLimits()
+	j.keepSocketsPrivate()
 	j.deriveLogins()
 	j.deriveTLS()
+	j.checkListeners()
 	j.deriveArchive()
 	j.deriveDurability()
 	j.deriveSlots()
@@ -97,81 +96,6 @@ func (j *judgement) deriveEndpoints() {
 	}
 	if slices.Contains(spec.ListenAddresses, "*") {
 		spec.ListenAddresses = []string{"*"}
-	}
-}
-
-// replacedSettings, like currentSettings, need no warning: another field has them, or they describe a member's role.
-var replacedSettings = []string{
-	"data_directory", "external_pid_file", "primary_conninfo", "primary_slot_name", "hot_standby",
-}
-
-func (j *judgement) deriveParameters() {
-	primary := &j.primary().Server
-	kept, managed, secret := primary.Parameters()
-	j.Cluster.Spec.Parameters = kept
-	for _, name := range secret {
-		j.cannotKeep("parameter %s may hold a secret and is not copied; set it for a database or role instead", name)
-	}
-
-	managed = slices.DeleteFunc(managed, func(name string) bool {
-		isRedundant := config.Adjust(name, primary.Settings[name]) == config.Adjustment{Drop: true}
-		return isRedundant || strings.HasPrefix(name, "recovery_target") ||
-			slices.Contains(currentSettings, name) || slices.Contains(replacedSettings, name)
-	})
-	if len(managed) > 0 {
-		j.warn("pgctl sets these parameters itself: %s", strings.Join(managed, ", "))
-	}
-
-	for _, m := range j.members[1:] {
-		own, _, _ := m.Server.Parameters()
-		if differing := model.ChangedParameters(own, kept); len(differing) > 0 {
-			j.warn("%s differs from the primary, whose parameters the manifest has, in: %s", m, strings.Join(differing, ", "))
-		}
-	}
-}
-
-// deriveLimits keeps those for which pgctl has other defaults than PostgreSQL, and makes room for its slots.
-func (j *judgement) deriveLimits() {
-	const (
-		least = 10 // that a manifest can have
-		spare = 4  // for base backups, and an instance that is being replaced
-	)
-	primary := &j.primary().Server
-	parameters := j.Cluster.Spec.Parameters
-
-	needed := max(least, len(primary.Slots)+len(j.members)+spare)
-	for _, name := range []string{"max_replication_slots", "max_wal_senders"} {
-		parameters[name] = strconv.Itoa(max(needed, primary.number(name)))
-		if needed > primary.number(name) {
-			j.warn("%s is raised to %d", name, needed)
-		}
-	}
-
-	// pgctl can rebuild a standby whose slot its default has invalidated, but no other consumer.
-	if primary.number("max_slot_wal_keep_size") < 0 && len(j.consumerSlots()) > 0 {
-		parameters["max_slot_wal_keep_size"] = "-1"
-	}
-}
-
-func (j *judgement) deriveArchive() {
-	primary := j.primary()
-	if j.common("archive_mode") == "off" {
-		return
-	}
-	if j.common("archive_library") != "" {
-		j.cannotKeep("pgctl cannot run an archive_library; use archive_command")
-		return
-	}
-
-	switch command := j.common("archive_command"); {
-	case config.Adjust("archive_command", command).Drop: // such as /bin/true
-	case redact.Command(command) != command:
-		j.cannotKeep("archive_command may hold a secret and is not copied; move it into a script")
-	default:
-		j.Cluster.Spec.ArchiveCommand = command
-	}
-	if primary.Server.Current["archive_mode"] == "always" {
-		j.warn("archive_mode is always, but only the primary will run archive_command")
 	}
 }
 

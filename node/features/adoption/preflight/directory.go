@@ -34,11 +34,13 @@ func examineDirectory(path string, request jobRequest) (directory, error) {
 		ConfigFile: findConfig(files, path),
 		Standby:    files.Exists(filepath.Join(path, "standby.signal")),
 		Restored:   isRestored(files, path),
+		Recovered:  files.Exists(filepath.Join(path, recoveryLog)),
 		OfPgctl:    files.Exists(filepath.Join(path, control.MarkerName)),
 		OfPatroni:  files.Exists(filepath.Join(path, "patroni.dynamic.json")),
 		FrailLinks: frailLinks(files, path),
 	}
-	_, _ = fmt.Sscanf(string(version), "%d", &d.Major) // 0 is refused
+	_, _ = fmt.Sscanf(string(version), "%d", &d.Major)       // 0 is refused
+	d.WAL, _ = files.Readlink(filepath.Join(path, "pg_wal")) // fails for a directory
 
 	_, _, _, d.Running = request.User.Postmaster(path)
 	if d.Running { // Patroni's file is also in every backup of its cluster
@@ -93,6 +95,9 @@ func frailLinks(files userfs.Files, dir string) (frail []string) {
 // readMounts compares mounts rather than devices, because a rename cannot cross a bind mount either.
 func (d *directory) readMounts(pools map[string]string) error {
 	mounts, err := procfs.GetMounts()
+	d.Mounts = nil
+	d.Pools = nil
+
 	var points []string
 	for _, m := range mounts {
 		point := strings.ReplaceAll(m.MountPoint, `\040`, " ")

@@ -101,6 +101,11 @@ func examinePatroni(ctx context.Context, p *foreign.Patroni) (*patroniFacts, err
 		StuckWatchdog: hasStuckWatchdog(p.PID), Status: status,
 	}
 
+	for _, path := range healthChecks {
+		if p.Passes(ctx, "/"+path) {
+			f.Passed = append(f.Passed, path)
+		}
+	}
 	if _, err := p.Ctl(ctx, nil, "show-config", p.Scope); err != nil {
 		f.CtlError = err.Error()
 	}

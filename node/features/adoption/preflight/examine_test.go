@@ -88,6 +88,8 @@ func TestPlainServer(t *testing.T) {
 			"data":        spec.Pool == "here" && spec.InitDB["wal-segsize"] == "1" && got.Plan.Owner.Timeline == 1,
 			"pg_hba":      slices.Contains(spec.HBA, "local replication all trust"),
 			"archive":     spec.ArchiveCommand == "false %p" && mentions(got.Plan.Risks, "archive is failing"),
+			"defaults":    spec.Parameters["temp_file_limit"] == "-1" && spec.Parameters["log_line_prefix"] == "%m [%p] ",
+			"changes":     strings.Contains(changesOf(t, got), "superuser_reserved_connections: 3 -> 5"),
 			"consumers":   mentions(got.Plan.Warnings, "is not adopted") && mentions(got.Plan.Warnings, "slot tool"),
 		} {
 			if !holds {
@@ -101,6 +103,25 @@ func TestPlainServer(t *testing.T) {
 		s.SQL("alter system set shared_buffers = '77MB'")
 		if _, got := checkDirectory(t, s, s.Data); !mentions(got.Plan.Refusals, "restart") {
 			t.Errorf("refusals with a pending restart = %q", got.Plan.Refusals)
+		}
+	}
+}
+
+func TestIsReachableByAll(t *testing.T) {
+	dir := pgtest.TempDir(t)
+	socket := filepath.Join(dir, "socket")
+	for _, c := range []struct {
+		mode         os.FileMode
+		exists, want bool
+	}{{0o755, false, false}, {0o755, true, true}, {0o711, true, true}, {0o750, true, false}} {
+		if c.exists {
+			write(t, socket, "")
+		}
+		if err := os.Chmod(dir, c.mode); err != nil {
+			t.Fatal(err)
+		}
+		if got := isReachableByAll(foreign.User{}.Files(), socket); got != c.want {
+			t.Errorf("%+v: got %t", c, got)
 		}
 	}
 }

@@ -18,6 +18,10 @@ type facts struct {
 	Unit       unit
 	Companions []companion
 	Strangers  []string // those of companionPrograms that other OS users run, and that were ignored
+
+	// The daemon adds these.
+	Barred    []string // paths that it needs, and that its sandbox hides or keeps read-only
+	SocketDir string   // its own
 }
 
 // A member is a server of the cluster on its pgctl host.
@@ -40,10 +44,12 @@ type directory struct {
 	Path       string // without symbolic links
 	Major      int
 	ConfigFile string // empty if none was found
+	WAL        string // where pg_wal leads, or "" if that is no link
 
 	Running    bool
 	Standby    bool // it has standby.signal
 	Restored   bool // it has yet to be recovered from a backup
+	Recovered  bool // [Examiner.Recover] has started it
 	OfPgctl    bool
 	OfPatroni  bool     // one has started the server or, if none runs, has left its files
 	Pools      []string // those on the same mount; "" is data_dir
@@ -61,10 +67,13 @@ type server struct {
 	SystemID       string
 	Timeline       model.Timeline    // 0 for a standby that does not stream
 	Current        map[string]string // the values of currentSettings, in their base units
-	Addresses      []string          // listen_addresses, as IP addresses or "*"
-	UnusableDirs   []string          // those of unix_socket_directories in which its OS user can create no socket
-	PendingRestart []string          // parameters
-	BadLines       []string          // of the configuration files
+	Defaults       map[string]string // what each parameter is if no file sets it, by lower-case name
+	PublicSocket   bool              // the directory of one of its sockets is open to every OS user
+	ArchiveWorks   bool
+	Addresses      []string // listen_addresses, as IP addresses or "*"
+	UnusableDirs   []string // those of unix_socket_directories in which its OS user can create no socket
+	PendingRestart []string // parameters
+	BadLines       []string // of the configuration files
 	ArchiveFails   bool
 	Senders        []sender
 	Slots          []slot
@@ -109,6 +118,7 @@ type patroniFacts struct {
 	StuckWatchdog    bool   // it has armed one that cannot be disabled
 	CtlError         string // why patronictl does not work
 
+	Passed  []string // those of healthChecks that respond with 200
 	Status  foreign.Status
 	Cluster clusterDocument
 	Config  dynamicConfig

@@ -47,6 +47,7 @@ func (j *judgement) primary() *member { return j.members[0] }
 
 func (j *judgement) result() Result {
 	j.sortMembers()
+	j.examined = j.members
 	j.Plan.Owner = j.owner()
 	for _, m := range j.members {
 		j.checkHost(m)
@@ -86,7 +87,8 @@ func (j *judgement) sortMembers() {
 }
 
 func (j *judgement) owner() model.FormerOwner {
-	o := model.FormerOwner{SystemID: j.primary().Server.SystemID, Timeline: j.primary().Server.Timeline}
+	primary := &j.primary().Server
+	o := model.FormerOwner{SystemID: primary.SystemID, Timeline: primary.Timeline, Archived: primary.ArchiveWorks}
 	for _, m := range j.members {
 		d := &m.Directory
 		out := model.Member{Host: m.host.Name, DataDir: d.Path, ConfigFile: d.ConfigFile, Unit: m.Unit.Name}

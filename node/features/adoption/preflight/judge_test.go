@@ -35,6 +35,8 @@ func healthyMember(n int, role string) *member {
 			Settings: map[string]string{"work_mem": "8MB", "primary_conninfo": "password=sesame"},
 		},
 		SystemID: "7", Timeline: 3, Addresses: []string{m.host.Address, "127.0.0.1"}, HBA: []string{"local all all peer"},
+		PublicSocket: true,
+		Defaults:     map[string]string{"log_lock_waits": "off", "restart_after_crash": "on", "max_connections": "100"},
 		Current: map[string]string{
 			"port": "5432", "unix_socket_directories": "/var/run/postgresql/", "archive_mode": "on",
 			"archive_command": "push %p", "data_checksums": "on", "fsync": "on", "full_page_writes": "on",
@@ -61,6 +63,13 @@ func judgeAfter(c change, manifest string) Result {
 }
 
 func unchanged(_, _ *member) {}
+
+func archiveWith(command string) change {
+	return func(p, s *member) {
+		p.Server.Current["archive_command"] = command
+		s.Server.Current["archive_command"] = command
+	}
+}
 
 func mentions(lines []string, text string) bool {
 	return strings.Contains(strings.Join(lines, "\n"), text)
@@ -117,6 +126,17 @@ func TestRefusals(t *testing.T) {
 		"into a script":     func(p, _ *member) { p.Server.Current["archive_command"] = "SECRET_KEY=sesame push %p" },
 		"app.jwt_secret":    func(p, _ *member) { p.Server.Settings["app.jwt_secret"] = "sesame" },
 		"RADIUS":            func(p, _ *member) { p.Server.HBA = []string{"host all all all radius radiussecrets=sesame"} },
+		"cannot use /home":  func(_, s *member) { s.Barred = []string{"/home/postgres"} },
+		"home directory":    func(_, s *member) { s.Server.Tablespaces = []string{"/home/postgres/fast"} },
+		"use $PGDATA":       func(p, s *member) { archiveWith("cp /srv/main/%p /wal")(p, s) },
+		"make it absolute": func(p, s *member) {
+			archiveWith("cp %p ../wal")(p, s)
+			s.Directory.Path = "/data/main"
+		},
+		"also listen on 10.0.0.1": func(p, s *member) {
+			p.Server.HBA = []string{"host all all 0.0.0.0/0 trust"}
+			s.Server.Addresses = []string{"127.0.0.1"}
+		},
 		"several LDAP": func(p, _ *member) {
 			p.Server.HBA = []string{ldapRule + ",ldapbindpasswd=sesame", ldapRule + ` "ldapbindpasswd=open sesame"`}
 		},
@@ -129,7 +149,7 @@ func TestWarnings(t *testing.T) {
 		"callbacks":      func(_, s *member) { s.Patroni.Callbacks = true },
 		"check-ssl":      func(_, s *member) { s.Patroni.API.TLS = true },
 		"confd on db-1":  func(_, s *member) { s.Companions = []companion{{Program: "confd", Unit: "confd.service"}} },
-		"work_mem":       func(_, s *member) { s.Server.Settings["work_mem"] = "1GB" },
+		"stays in /wal":  func(_, s *member) { s.Directory.WAL = "/wal" },
 		"pg_hba.conf":    func(_, s *member) { s.Server.HBA = nil },
 		"is not adopted": func(_, s *member) { s.Server.Senders = []sender{{Name: "reports"}} },
 	})
@@ -159,6 +179,8 @@ func TestDerivedCluster(t *testing.T) {
 		p.Server.Slots = append(p.Server.Slots, slot{Name: "wal"})
 		p.Server.HBA = []string{ldapRule + ` ldapbindpasswd="a ""#,b"`, "host all all all pam"}
 		p.Server.Ident = []string{"ops root postgres"}
+		p.Server.Addresses = []string{"0.0.0.0"}
+		s.Server.Addresses = []string{"0.0.0.0"}
 		p.Companions = []companion{{Program: "vip-manager", Unit: "vip.service", VirtualIP: "10.0.0.9"}}
 		s.Server.Current["recovery_min_apply_delay"] = "60000"
 		s.Directory.Pools = []string{"ssd"}
@@ -167,9 +189,10 @@ func TestDerivedCluster(t *testing.T) {
 
 	want := model.ClusterSpec{
 		Version: 15, Instances: 2, Pool: "ssd", Port: 5432, PatroniPort: 8008, ArchiveCommand: "push %p",
-		ListenAddresses: []string{"127.0.0.1"}, SocketDirs: []string{"/var/run/postgresql"},
+		ListenAddresses: []string{"0.0.0.0"}, SocketDirs: []string{"/var/run/postgresql"},
 		Parameters: map[string]string{
 			"work_mem": "8MB", "max_wal_senders": "10", "max_replication_slots": "10", "max_slot_wal_keep_size": "-1",
+			"log_lock_waits": "off",
 		},
 		InitDB:     map[string]string{"wal-segsize": "64"},
 		HBA:        []string{ldapRule, "host all all all pam pamservice=postgresql"},
@@ -189,6 +212,78 @@ func TestDerivedCluster(t *testing.T) {
 	}
 	if units := fmt.Sprint(got.Plan.Owner.Members[0].OtherUnits); units != "[postgresql@15-main.service vip.service]" {
 		t.Errorf("other units of the primary = %s", units)
+	}
+}
+
+func TestRelativeArchiveStaysInItsPlace(t *testing.T) {
+	got := judgeAfter(archiveWith(`mkdir -p ../wal && cp %p "../wal/%f" /a/../b`), "").Cluster.Spec.ArchiveCommand
+	if want := `mkdir -p /srv/wal && cp %p "/srv/wal/%f" /a/../b`; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestLoginsStayAsNarrow(t *testing.T) {
+	spec := judgeAfter(func(p, s *member) {
+		p.Server.HBA = []string{"hostssl all all all trust", "hostnossl all ops all reject", "host all all all md5"}
+		p.Server.Current["ssl"] = "off"
+		s.Server.Current["ssl"] = "off"
+		s.Server.PublicSocket = false
+	}, "").Cluster.Spec
+
+	if want := []string{"host all ops all reject", "host all all all md5"}; !reflect.DeepEqual(spec.HBA, want) {
+		t.Errorf("pg_hba = %q, want %q", spec.HBA, want)
+	}
+	if got := spec.Parameters["unix_socket_permissions"]; got != "0700" {
+		t.Errorf("unix_socket_permissions = %q", got)
+	}
+}
+
+// changesOf returns the changes to the derived cluster, one per line.
+func changesOf(t *testing.T, r Result) string {
+	t.Helper()
+	for n := range r.Plan.Owner.Members {
+		r.Plan.Owner.Members[n].Instance = model.InstanceName(r.Cluster.Name, n)
+		r.Plan.Owner.Members[n].Incarnation = model.Incarnation(fmt.Sprintf("%08d", n))
+	}
+	r.Cluster.Status.FormerOwner = &r.Plan.Owner
+	changes, err := r.Changes(&r.Cluster)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	var lines strings.Builder
+	for _, c := range changes {
+		fmt.Fprintf(&lines, "%s: %s -> %s on %s\n", c.Subject, c.Before, c.After, c.Hosts)
+	}
+	return lines.String()
+}
+
+func TestChanges(t *testing.T) {
+	got := changesOf(t, judgeAfter(func(p, s *member) {
+		p.Server.Settings["password_encryption"] = "md5"
+		p.Server.Settings["wal_keep_size"] = "2GB"
+		s.Server.Settings["work_mem"] = "1GB"
+		s.Server.Settings["restore_command"] = "SECRET_KEY=sesame fetch %f %p"
+		s.Patroni.Passed = []string{"replica", "sync", "metrics"}
+	}, ""))
+
+	for text, want := range map[string]bool{
+		"password_encryption: md5 -> scram-sha-256 on [db-2]":         true,
+		"wal_keep_size: 2GB -> 128MB on [db-2]":                       true,
+		"work_mem: 1GB -> 8MB on [db-1]":                              true,
+		"restart_after_crash: on -> off on [db-2 db-1]":               true,
+		"health check /metrics: passes -> fails on [db-1]":            true,
+		"addresses of the health checks: 0.0.0.0 -> 10.0.0.1,127.0.0": true,
+		"restore_command":  true,
+		"sesame":           false,
+		"log_lock_waits":   false,
+		"listen_addresses": false,
+		"/replica":         false,
+		"check /sync":      false, // the only standby must acknowledge every commit
+	} {
+		if strings.Contains(got, text) != want {
+			t.Errorf("%q is there: %t, in\n%s", text, !want, got)
+		}
 	}
 }
 

@@ -77,7 +77,7 @@ func (j *judgement) takeSecret(option hba.Token) bool {
 
 func (j *judgement) deriveTLS() {
 	if !config.IsOn(j.common("ssl")) {
-		j.warn("ssl will be on, with a certificate of pgctl: clients that prefer TLS will use it, and hostssl lines apply")
+		j.Cluster.Spec.HBA = asWithoutTLS(j.Cluster.Spec.HBA)
 		return
 	}
 	for _, setting := range []string{"ssl_passphrase_command", "ssl_crl_dir"} {

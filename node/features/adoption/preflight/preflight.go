@@ -41,6 +41,8 @@ type Result struct {
 	Secrets map[string]secrets.Data // to store for the cluster's team, by name
 	// NeedsRecovery means that the directory can be examined only after [Examiner.Recover].
 	NeedsRecovery bool
+
+	examined []*member // in the order of Plan.Owner.Members
 }
 
 // A Examiner plans adoptions, and examines this host for those of the servers.
@@ -242,5 +244,8 @@ func (s *Examiner) examineHere(ctx context.Context, _ string, t target) (f facts
 	if err := process.RunAsRoot(ctx, name, process.JobCommand(jobName), request, &f); err != nil {
 		return f, model.Errorf(model.CodeRefused, "%w", err)
 	}
-	return f, nil
+
+	f.SocketDir = c.SocketDir
+	err = f.rehearse(request)
+	return f, err
 }

@@ -37,6 +37,15 @@ func (j *judgement) checkDirectory(m *member) {
 			d.Path, m.host.Name, control.MarkerName)
 	}
 
+	for _, path := range m.Barred {
+		j.refuse("the daemon on %s cannot use %s; move that, or run systemctl edit pgctl there, relax ProtectHome or "+
+			"ProtectSystem, and restart the daemon", m.host.Name, path)
+	}
+	for _, path := range append([]string{d.WAL}, m.Server.Tablespaces...) {
+		if isWithin(path, "/home") || isWithin(path, "/root") { // see ProtectHome in systemd.Run
+			j.refuse("%s on %s is in a home directory, which backups and rewinds cannot enter; move it", path, m.host.Name)
+		}
+	}
 	for _, path := range d.Mounts {
 		j.refuse("%s on %s is a mount point, so the data directory cannot be renamed; mount the disk elsewhere, and keep "+
 			"the data in a subdirectory of it", path, m.host.Name)

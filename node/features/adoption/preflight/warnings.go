@@ -21,14 +21,19 @@ func (j *judgement) warnAboutChanges() {
 		j.warn("pgBackRest goes on archiving, but its backups need pg1-path=/var/lib/pgctl/pgdata/%s "+
 			"(with the default data_dir)", j.Cluster.Name)
 	}
-	if primary.Patroni == nil && primary.Server.Current["synchronous_standby_names"] != "" {
-		j.warn("commits will no longer wait for synchronous_standby_names; add instances to get synchronous standbys")
+	if j.Cluster.Spec.ArchiveCommand != "" {
+		j.warn("the archive command cannot be tried beforehand; if it works today, the adoption waits until it has " +
+			"archived a file")
 	}
 	if owner := j.Plan.Owner.Members[0]; primary.Patroni == nil && owner.Unit == "" && owner.OtherUnits == nil {
 		j.warn("no systemd service was found for the server; disable whatever starts it at boot")
 	}
 
 	for _, m := range j.members {
+		if m.Directory.WAL != "" {
+			j.warn("WAL stays in %s only until an instance is rebuilt, restored or upgraded; to keep it on that disk, add a "+
+				"storage pool there, and name it in spec.pgctl.volume.wal after the adoption", m.Directory.WAL)
+		}
 		for _, s := range m.Server.Senders {
 			if !slices.ContainsFunc(j.members, func(m *member) bool { return m.Patroni != nil && m.Patroni.Name == s.Name }) {
 				j.warn("standby %q of %s is not adopted: it streams as long as pg_hba admits it, but pgctl neither "+
