@@ -136,7 +136,8 @@ func (p *patroniLab) inPlace(change func()) (pause time.Duration) {
 	if got := p.dba(primary, "sql", timelineQuery); got != timeline {
 		p.Errorf("the timeline has changed from %s to %s", timeline, got)
 	}
-	if p.layout == debianLayout && !bytes.Equal(certificate, p.certificate(primary)) { // the others have none
+	hasOwn := p.layout == debianLayout || p.layout == agedLayout
+	if hasOwn && !bytes.Equal(certificate, p.certificate(primary)) {
 		p.Error("the server's certificate has changed")
 	}
 	p.awaitSQL(primary, "SELECT slot_name FROM pg_replication_slots WHERE NOT active", "receiver")

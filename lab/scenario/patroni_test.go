@@ -34,6 +34,7 @@ const (
 	debianLayout   patroniLayout = "debian"   // 3.0.2
 	upstreamLayout patroniLayout = "upstream" // the version in Debian unstable
 	vipLayout      patroniLayout = "vip"      // like upstream, and ready for vip-manager
+	agedLayout     patroniLayout = "aged"     // like upstream, with habits of its own and without pgBackRest
 )
 
 const (
@@ -95,9 +96,11 @@ func newPatroniLab(t *testing.T, layout patroniLayout) *patroniLab {
 	p.startProxy()
 
 	primary := p.primary()
-	p.dba(primary, "pgbackrest", "stanza-create")
 	p.dba(primary, "create-app")
-	p.dba(primary, "pgbackrest", "backup", "--type=full")
+	if layout != agedLayout {
+		p.dba(primary, "pgbackrest", "stanza-create")
+		p.dba(primary, "pgbackrest", "backup", "--type=full")
+	}
 	t.Log(p.dba(primary, "patronictl", "version"))
 	return p
 }
