@@ -3073,6 +3073,15 @@ components:
         probeError: {type: string, description: '`probeError` is the error with which PostgreSQL has refused the agent''s last two logins.'}
         unanswered: {type: boolean, description: '`unanswered` is true if the last two health checks got no response to a login, although PostgreSQL had a CPU.'}
         queued: {type: boolean, description: '`queued` is true if the agent''s last connection to the port has waited BlockedAfter for a backend.'}
+    AdoptionChange:
+      type: object
+      description: AdoptionChange is a difference that clients, load balancers or monitoring can see after an adoption.
+      required: [subject, before, after, hosts]
+      properties:
+        subject: {type: string, description: 'the name of a parameter, or words such as "health check /sync"'}
+        before: {type: string}
+        after: {type: string, description: in parentheses if only the instance will know it}
+        hosts: {type: array, items: {type: string}}
     AdoptionPlan:
       type: object
       description: AdoptionPlan tells what an adoption does.
@@ -3081,7 +3090,8 @@ components:
         manifest: {type: string}
         owner: {$ref: '#/components/schemas/FormerOwner'}
         refusals: {type: array, items: {type: string}}
-        warnings: {type: array, items: {type: string}, description: what would change or break}
+        changes: {type: array, items: {$ref: '#/components/schemas/AdoptionChange'}}
+        warnings: {type: array, items: {type: string}, description: what else would change or break}
         risks: {type: array, items: {type: string}, description: that the cluster runs today}
         needsRecovery: {type: boolean, description: '`needsRecovery` is true if no server runs in the data directory, so that the rest is unknown.'}
         operation: {type: integer, description: '`operation` is the adoption, if it has begun.'}
@@ -4222,6 +4232,7 @@ components:
         systemID: {type: string}
         timeline: {type: integer}
         members: {type: array, items: {$ref: '#/components/schemas/Member'}, description: the primary first}
+        archived: {type: boolean, description: its archive command worked}
     Generation:
       type: object
       description: 'Generation is the data that a cluster has had between two restores in place or upgrades: its directories on the hosts. Its backups are in the cluster''s history; see SeriesEntry.'
