@@ -52,7 +52,6 @@ func TestOnlineUpgradeIsRehearsed(t *testing.T) {
 		majorVersion:                 "16",
 		countLeftovers:               "0",
 		"select count(*) from queue": "50",
-		"row_to_json(json_populate_record(null::child, '{}'))::text":                                    `{"a":null,"c":null,"b":null}`,
 		"has_table_privilege('app', 'totals', 'select') || obj_description('customer'::regclass)":       "trueversion 7",
 		"select max(attstattarget) from pg_attribute":                                                   "1000",
 		"select body::text from document where tags[1] is null":                                         "a<b/>",
@@ -61,4 +60,5 @@ func TestOnlineUpgradeIsRehearsed(t *testing.T) {
 	} {
 		waitForResult(t, admin, query, want)
 	}
+	waitForResult(t, admin, "row_to_json(json_populate_record(null::child, '{}'))::text", `{"a":null,"c":null,"b":null}`)
 }
