@@ -42,6 +42,7 @@ var withoutProbeTest = map[string]string{
 	"postgres/foreign":   onlyOpens,
 	"postgres/session":   onlyOpens,
 
+	"node/features/adoption":           onlyCatalogs,
 	"node/features/adoption/member":    "creates and drops roles and slots, and reassigns what pgctl's roles own",
 	"node/features/adoption/plain":     onlyShared,
 	"node/features/adoption/preflight": onlyCatalogs,

@@ -175,6 +175,8 @@ var rules = []rule{
 			"postgres/control/attempt.go", "postgres/control/health.go", "postgres/control/waiter.go",
 			// These supervise others.
 			"node/service/", "node/instance/background.go", "monitor/task.go",
+			// Its threads only run tasks that catch their own panics.
+			"system/process/process.go",
 			// These only wait for a process, a pipe or a connection.
 			"system/process/child.go", "system/process/job.go", "node/gossip/transport.go",
 			// These start goroutines only in a command, a child job or a test.
