@@ -27,7 +27,7 @@ func TestWhoMayCallPeerMethods(t *testing.T) {
 			"preflight-address", "preflight-member", "preflight-recover", "preview-online-upgrade",
 			"preview-parameters", "prewarm.list", "prewarm.load", "probe-address",
 			"probe-source", "profile", "reconcile", "reload", "request", "restore-build", "restore-room",
-			"resume-replay", "secret-keys", "upgrade-probe",
+			"resume-replay", "secret-keys", "try-archive", "upgrade-probe",
 		},
 	}
 
