@@ -236,6 +236,9 @@ func CloneOf(source model.Cluster, name string, target model.Clone) *model.Clust
 		c.Spec.PatroniPort = 0
 		c.Spec.ListenAddresses = nil
 		c.Spec.SocketDirs = nil
+		c.Spec.PatroniAddresses = nil
+		c.Spec.WALDirectory = ""
+		c.Spec.RunAsPostgres = false
 	}
 	if source.UpgradePending() {
 		c.Spec.Version = source.Status.Upgrade.From

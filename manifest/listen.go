@@ -4,11 +4,13 @@ import (
 	"net/netip"
 	"path"
 	"regexp"
+	"slices"
 
 	"github.com/pgctl/pgctl/model"
 )
 
-// listenSection covers the ports, addresses and sockets of the instances. The store judges a change of the port.
+// listenSection covers the ports, addresses, sockets and OS user of the instances. The store judges a change of the
+// port.
 var listenSection = section{
 	fields: []field{
 		bind(model.PortField, func(s *spec) *int { return &s.Port }, between(model.MinPort, model.MaxPort),
@@ -23,15 +25,29 @@ var listenSection = section{
 		bind(model.SocketDirsField, func(s *spec) *[]string { return &s.SocketDirs }, (*reader).socketDirs,
 			listOf(text(""), "Further directories of the Unix socket; the cluster then runs as postgres; only for admins")).
 			causes(EffectRestart, ""),
+		bind(model.PatroniAddressesField, func(s *spec) *[]string { return &s.PatroniAddresses }, (*reader).patroniAddresses,
+			listOf(text(""), "Replaces listenAddresses for Patroni's API; [host] leaves only the host's; only for admins")).
+			causes(EffectNone, ""),
+		bind(model.RunAsPostgresField, func(s *spec) *bool { return &s.RunAsPostgres },
+			func(r *reader, p *element, into *bool) { *into, _ = r.boolean(p) },
+			boolean("A new cluster runs as postgres, without an OS user and a sandbox of its own; only for admins")).
+			causes(EffectNone, "an existing cluster keeps its OS user"),
 	},
 }
 
-func (r *reader) listenAddresses(p *element, into *[]string) {
+func (r *reader) listenAddresses(p *element, into *[]string) { r.addresses(p, into, "*", "localhost") }
+
+func (r *reader) patroniAddresses(p *element, into *[]string) {
+	r.addresses(p, into, "*", "localhost", model.HostAddress)
+}
+
+// addresses reads a list of IP addresses and keywords.
+func (r *reader) addresses(p *element, into *[]string, keywords ...string) {
 	for _, c := range r.list(p) {
 		s, ok := r.text(c)
 		switch addr, err := netip.ParseAddr(s); {
 		case !ok:
-		case s == "*" || s == "localhost":
+		case slices.Contains(keywords, s):
 			*into = append(*into, s)
 		case err == nil && addr.Zone() == "" && !addr.IsMulticast():
 			*into = append(*into, addr.Unmap().String())
@@ -41,14 +57,14 @@ func (r *reader) listenAddresses(p *element, into *[]string) {
 	}
 }
 
-// socketDirPattern matches the paths that need no quotes in a list, and leave room for the name of a socket.
-var socketDirPattern = regexp.MustCompile(`^/[\w./@+-]{1,89}$`)
+// plainDirPattern matches the paths that need no quotes in a list, and leave room for the name of a socket.
+var plainDirPattern = regexp.MustCompile(`^/[\w./@+-]{1,89}$`)
 
 func (r *reader) socketDirs(p *element, into *[]string) {
 	for _, c := range r.list(p) {
 		switch s, ok := r.text(c); {
 		case !ok:
-		case socketDirPattern.MatchString(path.Clean(s)):
+		case plainDirPattern.MatchString(path.Clean(s)):
 			*into = append(*into, path.Clean(s))
 		default:
 			r.invalid(c, "%q is not an absolute path of at most 90 letters, digits and _./@+-", truncate(s))

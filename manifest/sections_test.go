@@ -88,6 +88,8 @@ func fullCluster() *model.Cluster {
 		Port: 5432, PatroniPort: 8008, ListenAddresses: []string{"127.0.0.1"}, SocketDirs: []string{"/run/postgresql"},
 		ArchiveCommand: "pgbackrest --stanza=shop archive-push %p",
 
+		PatroniAddresses: []string{model.HostAddress}, WALDirectory: "/pgwal/pgctl", RunAsPostgres: true,
+
 		ExtensionWorkers:   model.WorkersStopped,
 		MaintenanceWindows: []string{"Sat:23:00-02:00"},
 

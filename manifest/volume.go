@@ -1,6 +1,11 @@
 package manifest
 
-import "github.com/pgctl/pgctl/model"
+import (
+	"errors"
+	"path"
+
+	"github.com/pgctl/pgctl/model"
+)
 
 const (
 	autoGrowPath    = "spec.pgctl.volume.autoGrow"
@@ -51,6 +56,9 @@ var volumeExtensionSection = section{
 			(*reader).size, scalar(maximumText)).causes(EffectNone, ""),
 		bind(walAutoGrowPath+".threshold", func(s *spec) *int { return &s.WALVolume.AutoGrow.Threshold },
 			between(1, 95), integer(thresholdText)).causes(EffectNone, ""),
+		bind(model.WALDirectoryField, func(s *spec) *string { return &s.WALDirectory }, checked(checkWALDirectory),
+			text("Directory on each host for the WAL of new instances, unless there is a WAL volume; only for admins")).
+			causes(EffectNone, onlyNewInstances),
 	},
 	check: checkVolumeExtension,
 	diff:  func(d *differ, old, new *model.Cluster) { d.volumeSize(model.WALVolume, old, new) },
@@ -77,11 +85,18 @@ func (r *reader) pool(p *element, into *string) {
 	*into = s
 }
 
+func checkWALDirectory(dir string) error {
+	if dir != path.Clean(dir) || !plainDirPattern.MatchString(dir) {
+		return errors.New("must be an absolute path of at most 90 letters, digits and _./@+-, without a trailing slash")
+	}
+	return nil
+}
+
 func checkVolumeExtension(r *reader) {
 	spec := &r.cluster.Spec
-	require := func(path, value, by string) {
+	require := func(field, value, by string) {
 		if value == "" {
-			r.invalid(r.at(path), "is required by %s", by)
+			r.invalid(r.at(field), "is required by %s", by)
 		}
 	}
 
@@ -93,13 +108,13 @@ func checkVolumeExtension(r *reader) {
 		require("spec.volume.size", spec.VolumeSize, autoGrowPath)
 	}
 
-	for n, path := range []string{autoGrowPath, walAutoGrowPath} {
+	for n, section := range []string{autoGrowPath, walAutoGrowPath} {
 		v := spec.Volume(model.VolumeKinds[n])
 		if v.AutoGrow.Threshold != 0 {
-			require(path+".maximum", v.AutoGrow.Maximum, path)
+			require(section+".maximum", v.AutoGrow.Maximum, section)
 		}
 		if maximum := model.SizeBytes(v.AutoGrow.Maximum); maximum > 0 && maximum < model.SizeBytes(v.Size) {
-			r.invalid(r.at(path+".maximum"), "must be at least the size, %s", v.Size)
+			r.invalid(r.at(section+".maximum"), "must be at least the size, %s", v.Size)
 		}
 	}
 }

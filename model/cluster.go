@@ -73,6 +73,13 @@ type ClusterSpec struct {
 	PatroniPort     int      `json:"patroniPort,omitempty"`     // of the API that answers like Patroni's
 	ListenAddresses []string `json:"listenAddresses,omitempty"` // further ones; a host uses those that it has
 	SocketDirs      []string `json:"socketDirs,omitempty"`      // further directories for the Unix socket
+	// PatroniAddresses replaces ListenAddresses for the API that answers like Patroni's, unless it is empty.
+	PatroniAddresses []string `json:"patroniAddresses,omitempty"`
+
+	// WALDirectory is a path on each host, which takes the place of a pool for the WAL of new instances.
+	WALDirectory string `json:"walDirectory,omitempty"`
+	// RunAsPostgres keeps a new cluster from getting an OS user of its own.
+	RunAsPostgres bool `json:"runAsPostgres,omitempty"`
 
 	OnlineUpgrade bool `json:"onlineUpgrade,omitempty"` // major upgrades use logical replication instead of pg_upgrade
 

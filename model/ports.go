@@ -12,7 +12,31 @@ const (
 	PatroniPortField     = "spec.pgctl.patroniPort"
 	ListenAddressesField = "spec.pgctl.listenAddresses"
 	SocketDirsField      = "spec.pgctl.socketDirectories"
+
+	PatroniAddressesField = "spec.pgctl.patroniListenAddresses"
 )
+
+// The manifest fields that say where and as whom a cluster runs on its hosts.
+const (
+	WALDirectoryField  = "spec.pgctl.walDirectory"
+	RunAsPostgresField = "spec.pgctl.runAsPostgres"
+)
+
+// HostAddress stands in ClusterSpec.PatroniAddresses for the address that each host has in pgctl.
+const HostAddress = "host"
+
+// PatroniListensOn returns the addresses of the Patroni API on the host with the given address.
+func (s *ClusterSpec) PatroniListensOn(host string) []string {
+	if len(s.PatroniAddresses) == 0 {
+		return WithListenAddresses(host, s.ListenAddresses)
+	}
+	further := slices.DeleteFunc(slices.Clone(s.PatroniAddresses), func(a string) bool { return a == HostAddress })
+	return WithListenAddresses(host, further)
+}
+
+// NeedsPostgresUser reports whether the cluster cannot have an OS user of its own. Only postgres can write to a
+// directory such as /var/run/postgresql.
+func (s *ClusterSpec) NeedsPostgresUser() bool { return s.RunAsPostgres || len(s.SocketDirs) > 0 }
 
 // The range of the TCP ports that need no privilege.
 const (

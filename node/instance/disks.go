@@ -61,12 +61,17 @@ func (d Disks) OpenPool(name string) error {
 	if dir == "" {
 		return nil
 	}
+	return openRoot(dir, "pools."+name)
+}
+
+// openRoot is OpenPool for any storage root, which field has named.
+func openRoot(dir, field string) error {
 	if problem := host.CheckPool(dir); problem != nil {
-		return problem.At("pools." + name)
+		return problem.At(field)
 	}
 	if err := os.Mkdir(dir, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
 		// Not %w: a missing pool must not pass for an instance that has no files yet.
-		return model.Errorf(model.CodeRefused, "cannot create the pool directory: %v", err).At("pools." + name)
+		return model.Errorf(model.CodeRefused, "cannot create the directory: %v", err).At(field)
 	}
 	return nil
 }

@@ -29,7 +29,7 @@ func TestDisks(t *testing.T) {
 	}
 	checkRoot := func(instance, pool, want string) {
 		t.Helper()
-		if got, _, err := d.place(instance, &model.ClusterSpec{Pool: pool}); err != nil || got != want {
+		if got, _, err := d.place(instance, &model.Cluster{Spec: model.ClusterSpec{Pool: pool}}); err != nil || got != want {
 			t.Errorf("place(%s, %q) = %s, want %s: %v", instance, pool, got, want, err)
 		}
 	}
@@ -39,7 +39,8 @@ func TestDisks(t *testing.T) {
 	checkRoot("shop-0", "nvme", nvme)
 	checkRoot("shop-1", "", usual)
 	checkRoot("shop-1", "gp3", usual) // a pool that this host does not have
-	if _, _, err := d.place("shop-2", &model.ClusterSpec{Pool: "big"}); model.CodeOf(err) != model.CodeRefused {
+	inBig := &model.Cluster{Spec: model.ClusterSpec{Pool: "big"}}
+	if _, _, err := d.place("shop-2", inBig); model.CodeOf(err) != model.CodeRefused {
 		t.Errorf("new instance on a missing disk: %v", err)
 	}
 	names, err := d.Ready()
@@ -116,4 +117,22 @@ func TestCheckMounted(t *testing.T) {
 	if text, err := os.ReadFile(c.Path + ".disk"); string(text) != "/proc/pgctl\n/proc\n" {
 		t.Errorf("recorded %q, %v", text, err)
 	}
+}
+
+// A release leaves the directory and the links of an instance behind. They must not decide where an adoption puts it.
+func TestAdoptionIgnoresTheRootsOfAnEarlierInstance(t *testing.T) {
+	usual, nvme, wal := t.TempDir(), t.TempDir(), t.TempDir()
+	d := Disks{usual, map[string]volume.Pool{"nvme": {Path: nvme}}}
+	place := func(c model.Cluster, wantData, wantWAL string) {
+		t.Helper()
+		if data, wal, err := d.place("shop-0", &c); err != nil || data != wantData || wal != wantWAL {
+			t.Errorf("got %q and %q, want %q and %q: %v", data, wal, wantData, wantWAL, err)
+		}
+	}
+	starting := model.Status{OwnerChange: &model.OwnerChange{Step: model.StepStart}}
+
+	place(model.Cluster{Spec: model.ClusterSpec{Pool: "nvme", WALDirectory: wal}}, nvme, wal)
+	place(model.Cluster{}, nvme, wal)
+	place(model.Cluster{Status: starting}, usual, "")
+	place(model.Cluster{Spec: model.ClusterSpec{WALDirectory: wal}, Status: starting}, usual, wal)
 }

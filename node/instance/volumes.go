@@ -1,6 +1,7 @@
 package instance
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -158,10 +159,23 @@ func isProbeFile(path string) bool {
 
 // place returns the storage roots of an instance's data and WAL; see rootsOf. It chooses them if the instance is new.
 // The choice is made nowhere else, so that it cannot change while the instance is open.
-func (d Disks) place(instance string, spec *model.ClusterSpec) (data, wal string, err error) {
+func (d Disks) place(instance string, c *model.Cluster) (data, wal string, err error) {
+	spec := &c.Spec
 	isNew, err := d.IsNew(instance)
 	if err != nil {
 		return "", "", err
+	}
+
+	if c.Status.OwnerChange.In(model.StepStart) { // a release has left the logs of an earlier instance of that name
+		isNew = true
+		if err := d.unlinkOtherRoots(instance, spec); err != nil {
+			return "", "", err
+		}
+	}
+	if isNew && spec.WALDirectory != "" && spec.WALVolume.Pool == "" {
+		if err := d.linkToWALDirectory(instance, spec.WALDirectory); err != nil {
+			return "", "", err
+		}
 	}
 
 	// The link to the data comes last, because the instance is no longer new then.
@@ -173,6 +187,23 @@ func (d Disks) place(instance string, spec *model.ClusterSpec) (data, wal string
 		}
 	}
 	return d.rootsOf(instance)
+}
+
+// unlinkOtherRoots removes the links of an instance that lead elsewhere than spec says.
+func (d Disks) unlinkOtherRoots(instance string, spec *model.ClusterSpec) error {
+	wanted := map[model.VolumeKind]string{
+		model.DataVolume: d.pools[d.PoolFor(spec, model.DataVolume)].Path,
+		model.WALVolume:  cmp.Or(d.pools[spec.WALVolume.Pool].Path, spec.WALDirectory),
+	}
+	for kind, root := range wanted {
+		link := d.Link(VolumeName(instance, kind))
+		if current, err := os.Readlink(link); err == nil && current != root {
+			if err := errors.Join(os.Remove(link), durable.SyncDirs(filepath.Dir(link))); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // linkToPool creates the link of the given name unless it exists.
@@ -196,7 +227,22 @@ func (d Disks) linkToPool(name, poolName string) error {
 			return err
 		}
 	}
+	return d.link(name, root)
+}
 
+// linkToWALDirectory creates the link to the WAL of an instance unless it exists.
+func (d Disks) linkToWALDirectory(instance, dir string) error {
+	name := VolumeName(instance, model.WALVolume)
+	if _, err := os.Lstat(d.Link(name)); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err := openRoot(dir, model.WALDirectoryField); err != nil {
+		return err
+	}
+	return d.link(name, dir)
+}
+
+func (d Disks) link(name, root string) error {
 	dir := filepath.Dir(d.Link(name))
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err

@@ -30,8 +30,7 @@ func (h *Handle) CheckWALRoot() error {
 	return err
 }
 
-// makeWALDir replaces WALDir with an empty directory. No data directory may be using it.
-func (h *Handle) makeWALDir() error {
+func (h *Handle) makeWALParents() error {
 	parent := filepath.Dir(h.WALDir())
 	for _, dir := range []string{filepath.Dir(parent), parent} { // never WALRoot: its disk may be unmounted
 		//nolint:forbidigo // the daemon's directories
@@ -39,11 +38,30 @@ func (h *Handle) makeWALDir() error {
 			return err
 		}
 	}
+	return userfs.Own.SyncDirs(h.WALRoot, filepath.Dir(parent))
+}
 
+// makeWALDir replaces WALDir with an empty directory. No data directory may be using it.
+func (h *Handle) makeWALDir() error {
+	if err := h.makeWALParents(); err != nil {
+		return err
+	}
 	if err := userfs.Own.RemoveAll(h.WALDir()); err != nil {
 		return err
 	}
-	return errors.Join(h.mkdirOwned(h.WALDir()), userfs.Own.SyncDirs(h.WALRoot, filepath.Dir(parent), parent))
+	return errors.Join(h.mkdirOwned(h.WALDir()), userfs.Own.SyncDirs(filepath.Dir(h.WALDir())))
+}
+
+// LinkWAL atomically points the link pg_wal of a stopped data directory at dir. It can be repeated.
+func LinkWAL(files userfs.Files, pgdata, dir string) error {
+	link := filepath.Join(pgdata, "pg_wal")
+	if err := remove(files, link+".new"); err != nil {
+		return err
+	}
+	if err := files.Symlink(dir, link+".new"); err != nil {
+		return err
+	}
+	return errors.Join(files.Rename(link+".new", link), files.SyncDirs(pgdata))
 }
 
 // prepareWALDir creates an empty WALDir for j, and returns the arguments that make j write its WAL there, if it can.

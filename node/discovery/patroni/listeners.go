@@ -85,7 +85,7 @@ func (s *Service) bindings(state *raftstore.State) service.Keys {
 		}
 
 		// A load balancer checks the address to which it sends the clients.
-		for _, host := range model.WithListenAddresses(s.Address, c.Spec.ListenAddresses) {
+		for _, host := range c.Spec.PatroniListensOn(s.Address) {
 			address := net.JoinHostPort(hostNames.Replace(host), strconv.Itoa(port))
 			wanted[service.Key{Cluster: i.Cluster, Instance: i.Name, Name: address}] = 0
 		}

@@ -1,5 +1,5 @@
-// Package ports decides who may choose the ports, addresses and sockets of a cluster. The store keeps a port unique on
-// each host.
+// Package ports decides who may choose what a cluster takes on its hosts: ports, addresses, sockets, a WAL directory
+// and the user postgres. The store keeps a port unique on each host.
 package ports
 
 import (
@@ -17,7 +17,7 @@ func New(env feature.Env) feature.Feature {
 	notDaemon := func(p *feature.Plan) ([]string, error) {
 		return nil, checkNotDaemon(&p.Wanted.Spec, env.Config.Listen.Ports())
 	}
-	return feature.Feature{Planner: feature.Planner{Prepare: []feature.Step{checkCaller, notDaemon, checkSockets}}}
+	return feature.Feature{Planner: feature.Planner{Prepare: []feature.Step{checkCaller, notDaemon, checkOSUser}}}
 }
 
 // checkCaller refuses what only an admin may change. Others can keep what an admin has set.
@@ -34,6 +34,12 @@ func checkCaller(p *feature.Plan) (warnings []string, err error) {
 		return nil, server.Forbidden(onlyAdmin, model.ListenAddressesField)
 	case !slices.Equal(wanted.SocketDirs, current.Spec.SocketDirs):
 		return nil, server.Forbidden(onlyAdmin, model.SocketDirsField)
+	case !slices.Equal(wanted.PatroniAddresses, current.Spec.PatroniAddresses):
+		return nil, server.Forbidden(onlyAdmin, model.PatroniAddressesField)
+	case wanted.WALDirectory != current.Spec.WALDirectory:
+		return nil, server.Forbidden(onlyAdmin, model.WALDirectoryField)
+	case wanted.RunAsPostgres != current.Spec.RunAsPostgres:
+		return nil, server.Forbidden(onlyAdmin, model.RunAsPostgresField)
 	case wanted.Port != 0 && wanted.Port != current.Status.Port:
 		return nil, checkTeamPort(p)
 	}
@@ -76,16 +82,21 @@ func checkNotDaemon(spec *model.ClusterSpec, daemon []int) error {
 	return nil
 }
 
-// checkSockets refuses socket directories for a cluster whose OS user could not write to them.
-func checkSockets(p *feature.Plan) (warnings []string, err error) {
+// checkOSUser refuses what needs the user postgres for a cluster that has another.
+func checkOSUser(p *feature.Plan) (warnings []string, err error) {
+	field := model.SocketDirsField
+	if p.Wanted.Spec.RunAsPostgres {
+		field = model.RunAsPostgresField
+	}
+
 	switch {
-	case len(p.Wanted.Spec.SocketDirs) == 0:
+	case !p.Wanted.Spec.NeedsPostgresUser():
 	case p.Current != nil && p.Current.Status.OSUser != 0:
 		return nil, model.Errorf(model.CodeRefused, "needs a cluster that runs as postgres, but %s runs as %s",
-			p.Current.Name, p.Current.Status.OSUser.Name()).At(model.SocketDirsField).
-			WithHint("connect over TCP, or create a new cluster with this field")
+			p.Current.Name, p.Current.Status.OSUser.Name()).At(field).
+			WithHint("remove this field, or create a new cluster with it")
 	case p.Current == nil && settings.IsolateClusters.Get(p.State.SettingValue):
-		return []string{model.SocketDirsField + ": the cluster runs as postgres, without a sandbox, " +
+		return []string{field + ": the cluster runs as postgres, without a sandbox, " +
 			"and can read other clusters of that user"}, nil
 	}
 	return nil, nil

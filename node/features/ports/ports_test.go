@@ -44,6 +44,11 @@ func TestWhoMayChoose(t *testing.T) {
 		{team, nil, spec{PatroniPort: 8100}, "only an admin"},
 		{team, nil, spec{ListenAddresses: all.ListenAddresses}, "only an admin"},
 		{team, nil, spec{SocketDirs: all.SocketDirs}, "only an admin"},
+		{team, nil, spec{PatroniAddresses: []string{"*"}}, "only an admin"},
+		{team, nil, spec{WALDirectory: "/pgwal/pgctl"}, "only an admin"},
+		{team, nil, spec{RunAsPostgres: true}, "only an admin"},
+		{admin, nil, spec{WALDirectory: "/pgwal/pgctl", RunAsPostgres: true}, ""},
+		{admin, isolated, spec{RunAsPostgres: true}, "runs as pgctl-70000"},
 	} {
 		wanted := &model.Cluster{Name: "shop", Team: "acme", Spec: c.wanted}
 		plan := feature.Plan{State: store.State(), Caller: c.caller, Current: c.current, Wanted: wanted}
