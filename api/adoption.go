@@ -28,6 +28,7 @@ type AdoptionPlan struct {
 	Changes  []AdoptionChange  `json:"changes,omitempty"`
 	Warnings []string          `json:"warnings,omitempty"` // what else would change or break
 	Risks    []string          `json:"risks,omitempty"`    // that the cluster runs today
+	Untried  []string          `json:"untried,omitempty"`  // what only the adoption itself can try
 
 	// NeedsRecovery is true if no server runs in the data directory, so that the rest is unknown.
 	NeedsRecovery bool `json:"needsRecovery,omitempty"`

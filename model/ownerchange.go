@@ -11,6 +11,7 @@ type Member struct {
 	Name       string `json:"name,omitempty"` // in Patroni; empty for a plain server
 	Host       string `json:"host"`
 	DataDir    string `json:"dataDir,omitempty"`
+	WALDir     string `json:"walDir,omitempty"`     // where pg_wal leads, if that is a link
 	ConfigFile string `json:"configFile,omitempty"` // postgresql.conf, which may be outside DataDir
 	// Unit is the systemd unit that runs Patroni. For a plain server it is that of PostgreSQL, if there is one.
 	Unit string `json:"unit,omitempty"`
@@ -46,8 +47,9 @@ type FormerOwner struct {
 	Scope    string   `json:"scope,omitempty"` // Patroni's name of the cluster; empty for a plain server
 	SystemID string   `json:"systemID"`
 	Timeline Timeline `json:"timeline"`
-	Members  []Member `json:"members"`            // the primary first
-	Archived bool     `json:"archived,omitempty"` // its archive command worked
+	Members  []Member `json:"members"` // the primary first
+	// Announced has the subjects of the differences that the plan of the adoption has named.
+	Announced []string `json:"announced,omitempty"`
 }
 
 // MemberOn returns the member that is on a host.
@@ -62,8 +64,7 @@ func MemberOn(members []Member, host string) (Member, bool) {
 const AdoptionEpoch Epoch = 1
 
 // AdoptedLeadership returns the first leadership of an adopted cluster. Its rule has only standbys that hold the
-// primary's shutdown checkpoint, and so every commit. Failover is paused, because a standby whose agent is faster than
-// the primary's would find its port closed.
+// primary's shutdown checkpoint, and so every commit. It is not Serving, so the primary stays closed.
 func (c *Cluster) AdoptedLeadership() Leadership {
 	owner := c.Status.FormerOwner
 	primary := owner.Members[0]
@@ -79,7 +80,6 @@ func (c *Cluster) AdoptedLeadership() Leadership {
 	return Leadership{
 		Cluster:     c.Name,
 		Mode:        c.Spec.Durability.Mode,
-		Paused:      true,
 		Epoch:       AdoptionEpoch,
 		SteadyEpoch: AdoptionEpoch,
 		Phase:       Steady,
@@ -103,28 +103,37 @@ type OwnerChange struct {
 	Step    OwnerChangeStep `json:"step"`
 	Began   uint64          `json:"began"`           // store index at which Step began
 	Done    []string        `json:"done,omitempty"`  // hosts that have completed Step
+	Gone    []string        `json:"gone,omitempty"`  // hosts that an admin has removed, for which no step waits
 	Scope   string          `json:"scope,omitempty"` // as in FormerOwner; empty if the other side is plain PostgreSQL
 	Members []Member        `json:"members"`         // the primary first
 	Epoch   Epoch           `json:"epoch,omitempty"` // in which a release began
 
 	// Failure is why an adoption is being reverted.
 	Failure string `json:"failure,omitempty"`
+	// Withdrawn is true if it has failed in StepStart. It is then reverted by the steps of a release.
+	Withdrawn bool `json:"withdrawn,omitempty"`
 	// PrimaryFound is true once the primary of a failed adoption is known to be stopped or within Patroni's reach.
 	PrimaryFound bool `json:"primaryFound,omitempty"`
+
+	// Obstacle is why Step is being retried.
+	Obstacle string `json:"obstacle,omitempty"`
+	// FailedChecks is what is wrong with the outcome.
+	FailedChecks []string `json:"failedChecks,omitempty"`
 }
 
 // OwnerChangeStep is a step of an adoption or release.
 type OwnerChangeStep string
 
-// The steps of an adoption, those that revert it, and those of a release. The last two kinds end with StepResume.
+// The steps of an adoption, that which reverts it, and those of a release. The last two kinds go on with StepResume.
 const (
 	StepPrepare      OwnerChangeStep = "prepare"
 	StepPause        OwnerChangeStep = "pause"
 	StepDisable      OwnerChangeStep = "disable"
 	StepStopPrimary  OwnerChangeStep = "stop-primary"
 	StepStopStandbys OwnerChangeStep = "stop-standbys"
-	StepStart        OwnerChangeStep = "start" // the first in which the cluster is pgctl's
-	StepVerify       OwnerChangeStep = "verify"
+	StepStart        OwnerChangeStep = "start"  // the first in which the cluster is pgctl's
+	StepVerify       OwnerChangeStep = "verify" // the first in which its primary may open
+	StepCompare      OwnerChangeStep = "compare"
 
 	StepRevert OwnerChangeStep = "revert"
 
@@ -134,6 +143,7 @@ const (
 	StepStartPrimary  OwnerChangeStep = "start-primary"
 	StepStartStandbys OwnerChangeStep = "start-standbys"
 	StepResume        OwnerChangeStep = "resume"
+	StepConfirm       OwnerChangeStep = "confirm"
 
 	// StepUnknown follows a restore of the store, which cannot know what the hosts have done since its snapshot.
 	StepUnknown OwnerChangeStep = "unknown"
@@ -149,17 +159,19 @@ var ownerChangeSteps = map[OwnerChangeStep]struct {
 	StepDisable:      {StepStopPrimary, true, true, "keeping the units from starting, and checkpointing"},
 	StepStopPrimary:  {StepStopStandbys, true, true, "shutting the primary down"},
 	StepStopStandbys: {StepStart, false, true, "shutting the standbys down once they have all WAL"},
-	StepStart:        {StepVerify, false, false, "starting the same primary under pgctl"},
-	StepVerify:       {"", false, false, "waiting until the cluster is healthy"},
+	StepStart:        {StepVerify, true, true, "renaming the data directories, and starting the servers closed"},
+	StepVerify:       {StepCompare, false, false, "waiting until the cluster is healthy"},
+	StepCompare:      {"", true, true, "trying a commit and the archive, and comparing with before"},
 
 	StepRevert: {StepResume, true, true, "starting the former units again"},
 
 	StepCheck:         {StepShutDown, true, true, "checking the hosts"},
-	StepShutDown:      {StepMoveOut, true, true, "stopping the instances and archiving the last WAL"},
+	StepShutDown:      {StepMoveOut, true, true, "stopping the instances"},
 	StepMoveOut:       {StepStartPrimary, true, true, "renaming the data directories"},
 	StepStartPrimary:  {StepStartStandbys, true, false, "starting the primary"},
 	StepStartStandbys: {StepResume, false, true, "starting the standbys"},
-	StepResume:        {"", true, true, "leaving the cluster to its owner"},
+	StepResume:        {StepConfirm, true, true, "leaving the cluster to its owner"},
+	StepConfirm:       {"", true, true, "trying a commit and the archive"},
 
 	StepUnknown: {"", false, false, "the store was restored meanwhile"},
 }
@@ -184,30 +196,42 @@ func (o *OwnerChange) Pending() (hosts []string) {
 	step := ownerChangeSteps[o.Step]
 	for n, m := range o.Members {
 		acts := (n == 0 && step.primary) || (n > 0 && step.standbys)
-		if acts && !slices.Contains(o.Done, m.Host) {
+		if acts && !slices.Contains(o.Done, m.Host) && !slices.Contains(o.Gone, m.Host) {
 			hosts = append(hosts, m.Host)
 		}
 	}
 	return hosts
 }
 
-// Reversible reports whether a failure leaves the cluster to the owner that it had. Later steps are retried instead.
+// PrimaryIsGone reports whether the host of the primary has been removed.
+func (o *OwnerChange) PrimaryIsGone() bool { return slices.Contains(o.Gone, o.Members[0].Host) }
+
+// Reversible reports whether a failure leaves the cluster to the owner that it had. Later steps are retried instead,
+// except those that are [OwnerChange.Checking].
 func (o *OwnerChange) Reversible() bool {
-	return o.In(StepPrepare, StepPause, StepDisable, StepStopPrimary, StepStopStandbys, StepCheck, StepShutDown)
+	if o.In(StepShutDown) {
+		return !o.Withdrawn
+	}
+	return o.In(StepPrepare, StepPause, StepDisable, StepStopPrimary, StepStopStandbys, StepStart, StepCheck)
 }
 
-// MaySkip reports whether the step may end without the pending hosts, which then catch up in StepResume.
+// Checking reports whether the step only judges the outcome. A failure is then recorded, and changes nothing.
+func (o *OwnerChange) Checking() bool { return o.In(StepVerify, StepCompare, StepConfirm) }
+
+// MaySkip reports whether the step may end without the pending hosts. If they are needed, they catch up in StepResume.
 //
 // Patroni must not resume without its primary. A paused one that is cut off keeps taking writes.
 func (o *OwnerChange) MaySkip() bool {
 	if o.In(StepMoveOut, StepStartStandbys) {
 		return !slices.Contains(o.Pending(), o.Members[0].Host)
 	}
-	return o.In(StepStart, StepVerify) || (o.In(StepRevert) && o.PrimaryFound)
+	return o.In(StepStart) || o.Checking() || (o.In(StepRevert) && o.PrimaryFound)
 }
 
 // Stops reports whether pgctl must neither run nor place instances of the cluster. o may be nil.
-func (o *OwnerChange) Stops() bool { return o != nil && !o.In(StepStart, StepVerify, StepCheck) }
+func (o *OwnerChange) Stops() bool {
+	return o != nil && !o.In(StepStart, StepVerify, StepCompare, StepCheck)
+}
 
 // IsHalted reports whether a restore in place or a change of owner keeps the instances from running.
 func (c *Cluster) IsHalted() bool { return c.Status.Restore.Stops() || c.Status.OwnerChange.Stops() }
@@ -215,7 +239,7 @@ func (c *Cluster) IsHalted() bool { return c.Status.Restore.Stops() || c.Status.
 // CheckNoOwnerChange returns a CodeConflict error while a change of owner excludes other changes.
 func (c *Cluster) CheckNoOwnerChange() error {
 	o := c.Status.OwnerChange
-	if o == nil || o.In(StepStart, StepVerify, StepUnknown) {
+	if o == nil || o.In(StepVerify, StepCompare, StepUnknown) {
 		return nil
 	}
 	return Errorf(CodeConflict, "cluster %s is changing its owner (%s)", c.Name, o.Step.Describe()).
@@ -228,5 +252,5 @@ func (o *OwnerChange) admits(kind OperationKind, others []Operation) bool {
 	proceeds := slices.ContainsFunc(others, func(op Operation) bool {
 		return op.Kind == o.Kind && op.Active() && op.Wait == nil
 	})
-	return kind == o.Kind || (kind == OpDelete && !o.Reversible() && !proceeds)
+	return kind == o.Kind || (kind == OpDelete && !o.Reversible() && !o.In(StepShutDown) && !proceeds)
 }

@@ -184,6 +184,7 @@ func (n *Node) ensureAgent(ctx context.Context, i model.Instance, state State) {
 
 	log := n.Log.With("instance", i.Name, "incarnation", i.Incarnation)
 	manager, err := n.openInstance(i, cluster)
+	n.noteOpening(i, err)
 	if IsPending(err) {
 		log.Debug("cannot open the instance yet", "reason", err)
 		return
@@ -214,6 +215,30 @@ func (n *Node) ensureAgent(ctx context.Context, i model.Instance, state State) {
 	n.agents[i.Name] = a
 	n.mu.Unlock()
 	go a.run(running)
+}
+
+// An openFailure is why an instance has no agent.
+type openFailure struct {
+	revision uint64 // of the instance at the last attempt
+	err      error
+}
+
+func (n *Node) noteOpening(i model.Instance, err error) {
+	if err == nil {
+		n.openFailures.Delete(i.Name)
+		return
+	}
+	n.openFailures.Store(i.Name, openFailure{revision: i.Revision, err: err})
+}
+
+// OpenError returns why a local instance could not be opened at its revision, or nil. Any later agent acts on that
+// revision or a newer one.
+func (n *Node) OpenError(i model.Instance) error {
+	stored, _ := n.openFailures.Load(i.Name)
+	if failure, _ := stored.(openFailure); failure.revision == i.Revision {
+		return failure.err
+	}
+	return nil
 }
 
 func (n *Node) stopAgents() {

@@ -368,6 +368,7 @@ func (c *controller) view(
 			Instances:       cluster.Spec.Instances,
 			MaximumLag:      d.MaximumLag,
 			LogicalSlots:    len(cluster.Status.Data.LogicalSlots),
+			OnTrial:         cluster.Status.OwnerChange.In(model.StepStart),
 		},
 		Leadership:   l,
 		Request:      c.node.requestOf(cluster.Name),

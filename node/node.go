@@ -225,6 +225,7 @@ type Node struct {
 	massFailoverUntil atomic.Int64     // clock reading; see noteFailover
 	roles             roleTable
 	waiting           sync.Map                  // see Waiting; strings by cluster
+	openFailures      sync.Map                  // openFailure by instance name, while it has no agent
 	resendReports     atomic.Bool               // a server has asked for the content of all reports
 	decoders          map[string]*reportDecoder // by host; owned by HandleHeartbeat
 	decoded           []ha.Report               // its buffer, of length 0

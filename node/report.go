@@ -17,9 +17,12 @@ var ErrVolumePending = errors.New("waiting for a volume")
 // write its pages before it is stopped.
 var ErrStillFlushing = errors.New("waiting for a restartpoint of the previous incarnation")
 
+// ErrWithdrawn is returned by an InstanceOpener for a member of a failed adoption, whose data is about to be moved out.
+var ErrWithdrawn = errors.New("the adoption has been given up")
+
 // IsPending reports whether an error of an InstanceOpener only means that it must be called again.
 func IsPending(err error) bool {
-	return errors.Is(err, ErrVolumePending) || errors.Is(err, ErrStillFlushing)
+	return errors.Is(err, ErrVolumePending) || errors.Is(err, ErrStillFlushing) || errors.Is(err, ErrWithdrawn)
 }
 
 // ReinitRequiredError wraps a step failure that can only be repaired by reinitializing the instance.

@@ -2,6 +2,7 @@ package raftstore
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/approval"
@@ -175,7 +176,8 @@ func (c DrainHost) apply(t *tx) error {
 }
 
 // RemoveHost unregisters a host and revokes its certificates. It fails with CodeConflict while any instance
-// is assigned to the host, and with CodeRefused while the host has WAL to archive.
+// is assigned to the host, and with CodeRefused while the host has WAL to archive. An adoption or release that waits
+// for the host goes on without it.
 type RemoveHost struct {
 	Name       string `json:"name"`
 	DiscardWAL bool   `json:"discardWAL,omitempty"` // give that WAL up
@@ -188,7 +190,7 @@ func (c RemoveHost) apply(t *tx) error {
 	if old == nil {
 		return model.Errorf(model.CodeNotFound, "host %s does not exist", c.Name)
 	}
-	if instances := t.derived.byHost[c.Name]; len(instances) > 0 {
+	if instances := slices.DeleteFunc(slices.Clone(t.derived.byHost[c.Name]), t.isWithdrawn); len(instances) > 0 {
 		return model.Errorf(model.CodeConflict, "host %s still has instance %s", c.Name, instances[0].Name).
 			WithHint("move its instances first: pgctl host drain %s; "+
 				"instances of deleted clusters are removed when their retention period ends", c.Name)
@@ -204,6 +206,7 @@ func (c RemoveHost) apply(t *tx) error {
 	if approved := find[hostApproval](t, approvalsTable, c.Name); approved != nil {
 		t.drop(approvalsTable, approved)
 	}
+	t.loseMembersOn(c.Name)
 	t.drop(hostsTable, old)
 	t.revokeHostCertificates(c.Name, t.index+1)
 	t.touch(HostsTopic)

@@ -3,6 +3,7 @@ package raftstore
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/pgctl/pgctl/model"
 )
@@ -77,7 +78,7 @@ type ReportOwnerChange struct {
 	Began   uint64 `json:"began"` // see model.OwnerChange
 	// Host has completed the step, unless Error is set. Without a host, the Raft leader speaks for all pending ones.
 	Host string `json:"host,omitempty"`
-	// Error gives a reversible change of owner up. Otherwise it is shown while the step is retried.
+	// Error gives a reversible change of owner up, and fails a check. Otherwise it is shown while the step is retried.
 	Error string `json:"error,omitempty"`
 
 	Checkpoint model.LSN `json:"checkpoint,omitempty"` // of the member that the host has stopped
@@ -98,26 +99,64 @@ func (c ReportOwnerChange) apply(t *tx) error {
 		return model.Errorf(model.CodeConflict, "cluster %s is past that step", c.Cluster)
 	}
 
-	next := new(*old)
-	change := new(*current)
-	next.Status.OwnerChange = change
+	next := withOwnChange(old)
+	change := next.Status.OwnerChange
+	problem := fmt.Sprintf("%.800s", c.Error)
+	if problem != "" && change.Checking() {
+		change.FailedChecks = append(slices.Clone(change.FailedChecks), problem)
+		problem = ""
+	}
+
 	switch {
+	case problem != "" && change.Reversible():
+		t.giveUpOwnerChange(next, fmt.Sprintf("step %s failed: %s", change.Step, problem))
 	case c.Host == "" && change.MaySkip():
-		if change.In(model.StepVerify) {
-			change.Failure = c.Error
-		}
 		t.completeStep(next)
-	case c.Error != "" && change.Reversible():
-		t.giveUpOwnerChange(next, fmt.Sprintf("step %s failed: %.800s", change.Step, c.Error))
-	case c.Error != "":
-		t.updateOwnerOperation(next, func(op model.Operation) model.Operation {
-			return op.Await(model.WaitCluster, "is retrying step %s: %s", change.Step, c.Error)
-		})
+	case problem != "":
+		t.noteObstacle(next, problem)
 	case c.Host != "":
 		c.record(change)
 		t.continueStep(next)
 	}
 	return nil
+}
+
+// withOwnChange returns a copy of c whose OwnerChange is a copy too.
+func withOwnChange(c *model.Cluster) *model.Cluster {
+	next := new(*c)
+	next.Status.OwnerChange = new(*c.Status.OwnerChange)
+	return next
+}
+
+// loseMembersOn lets the changes of owner go on without a host that is being removed.
+func (t *tx) loseMembersOn(host string) {
+	for _, old := range slices.Collect(rows[model.Cluster](t.txn, clustersTable, "id_prefix", "")) {
+		if current := old.Status.OwnerChange; !current.Stops() || current.In(model.StepUnknown) {
+			continue
+		}
+		if _, isMember := model.MemberOn(old.Status.OwnerChange.Members, host); !isMember {
+			continue
+		}
+
+		c := withOwnChange(old)
+		change := c.Status.OwnerChange
+		change.Gone = append(slices.Clone(change.Gone), host)
+		if host == change.Members[0].Host {
+			change.PrimaryFound = true
+			change.FailedChecks = append(slices.Clone(change.FailedChecks), "the host of its primary was removed")
+		}
+		if change.Reversible() {
+			t.giveUpOwnerChange(c, "host "+host+" was removed")
+		} else {
+			t.continueStep(c)
+		}
+	}
+}
+
+// isWithdrawn reports whether an instance only remains until its failed adoption has been reverted.
+func (t *tx) isWithdrawn(i *model.Instance) bool {
+	c := find[model.Cluster](t, clustersTable, i.Cluster)
+	return c != nil && c.Status.OwnerChange != nil && c.Status.OwnerChange.Withdrawn
 }
 
 func (c ReportOwnerChange) record(change *model.OwnerChange) {
@@ -139,12 +178,22 @@ func (t *tx) enterStep(c *model.Cluster, step model.OwnerChangeStep) {
 	change.Step = step
 	change.Began = t.index
 	change.Done = nil
+	change.Obstacle = ""
 	t.updateOwnerOperation(c, func(op model.Operation) model.Operation { return op.Run("%s", step.Describe()) })
 	t.continueStep(c)
 }
 
+func (t *tx) noteObstacle(c *model.Cluster, problem string) {
+	change := c.Status.OwnerChange
+	change.Obstacle = problem
+	t.updateOwnerOperation(c, func(op model.Operation) model.Operation {
+		return op.Await(model.WaitCluster, "is retrying step %s: %s", change.Step, problem)
+	})
+	t.putCluster(c)
+}
+
 func (t *tx) continueStep(c *model.Cluster) {
-	if change := c.Status.OwnerChange; len(change.Pending()) > 0 || change.In(model.StepStart, model.StepVerify) {
+	if change := c.Status.OwnerChange; len(change.Pending()) > 0 || change.In(model.StepVerify) {
 		t.putCluster(c)
 		return
 	}
@@ -153,7 +202,7 @@ func (t *tx) continueStep(c *model.Cluster) {
 
 func (t *tx) completeStep(c *model.Cluster) {
 	change := c.Status.OwnerChange
-	if change.In(model.StepCheck, model.StepShutDown) && !t.hasMembers(c) {
+	if change.In(model.StepCheck, model.StepShutDown) && !change.Withdrawn && !t.hasMembers(c) {
 		t.giveUpOwnerChange(c, "the primary or an instance has changed meanwhile")
 		return
 	}
@@ -162,13 +211,13 @@ func (t *tx) completeStep(c *model.Cluster) {
 	case model.StepStopStandbys:
 		t.takeOver(c)
 	case model.StepStart:
-		t.enableFailover(c.Name)
-	case model.StepVerify:
+		t.permitOpening(c)
+	case model.StepCompare:
 		t.finishAdoption(c)
 		return
 	case model.StepShutDown:
 		t.letGo(c)
-	case model.StepResume:
+	case model.StepConfirm:
 		t.forgetDisowned(c)
 		return
 	}
@@ -190,7 +239,7 @@ func (t *tx) hasMembers(c *model.Cluster) bool {
 		l.Primary == change.Members[0].Incarnation
 }
 
-// takeOver makes the stopped members instances. To the failover protocol, that is a stopped cluster which starts again.
+// takeOver makes the stopped members instances, which start closed.
 func (t *tx) takeOver(c *model.Cluster) {
 	owner := *c.Status.FormerOwner
 	owner.Members = c.Status.OwnerChange.Members
@@ -214,11 +263,10 @@ func (t *tx) takeOver(c *model.Cluster) {
 	t.resumeSeries(c, owner.SystemID)
 }
 
-// enableFailover also ends the wait of a new cluster for its standbys, since this one has clients.
-func (t *tx) enableFailover(cluster string) {
-	if old := find[model.Leadership](t, leadershipsTable, cluster); old != nil {
+// permitOpening is the point of no return of an adoption. Until then, no member has had a client's commit under pgctl.
+func (t *tx) permitOpening(c *model.Cluster) {
+	if old := find[model.Leadership](t, leadershipsTable, c.Name); old != nil {
 		next := *old
-		next.Paused = false
 		next.Serving = true
 		next.Revision = t.index
 		t.put(leadershipsTable, &next)
@@ -227,8 +275,8 @@ func (t *tx) enableFailover(cluster string) {
 
 func (t *tx) finishAdoption(c *model.Cluster) {
 	t.updateOwnerOperation(c, func(op model.Operation) model.Operation {
-		if problem := c.Status.OwnerChange.Failure; problem != "" {
-			return op.Fail(model.Errorf(model.CodeUnavailable, "pgctl runs %s now, but %s", c.Name, problem).
+		if failed := strings.Join(c.Status.OwnerChange.FailedChecks, "; "); failed != "" {
+			return op.Fail(model.Errorf(model.CodeUnavailable, "pgctl runs %s now, but %.1500s", c.Name, failed).
 				WithHint("see pgctl status %s; pgctl release %[1]s gives it back", c.Name))
 		}
 		return op.Succeed("pgctl runs the cluster, and it is healthy")
@@ -238,8 +286,14 @@ func (t *tx) finishAdoption(c *model.Cluster) {
 }
 
 func (t *tx) giveUpOwnerChange(c *model.Cluster, reason string) {
-	if c.Status.OwnerChange.Kind == model.OpAdopt {
-		c.Status.OwnerChange.Failure = reason
+	switch change := c.Status.OwnerChange; {
+	case change.In(model.StepStart):
+		change.Failure = reason
+		change.Withdrawn = true
+		t.enterStep(c, model.StepShutDown)
+		return
+	case change.Kind == model.OpAdopt:
+		change.Failure = reason
 		t.enterStep(c, model.StepRevert)
 		return
 	}
@@ -278,9 +332,16 @@ func (t *tx) forgetDisowned(c *model.Cluster) {
 	}
 
 	t.updateOwnerOperation(c, func(op model.Operation) model.Operation {
-		if change.Kind == model.OpAdopt {
+		switch failed := strings.Join(change.FailedChecks, "; "); {
+		case change.Kind == model.OpAdopt && failed != "":
+			return op.Fail(model.Errorf(model.CodeUnavailable, "%s; the cluster %s again, but %.1000s",
+				change.Failure, owner, failed).WithHint("see the log of PostgreSQL there"))
+		case change.Kind == model.OpAdopt:
 			return op.Fail(model.Errorf(model.CodeRefused, "%s", change.Failure).
 				WithHint("the cluster %s, as before; remove the cause and repeat the command", owner))
+		case failed != "":
+			return op.Fail(model.Errorf(model.CodeUnavailable, "the cluster %s now, but %.1500s", owner, failed).
+				WithHint("see the log of PostgreSQL there; pgctl adopt takes it again"))
 		}
 		return op.Succeed("the cluster %s, and needs nothing of pgctl", owner)
 	})
@@ -301,8 +362,6 @@ func (t *tx) withdrawOwnerChange(old *model.Cluster) error {
 			WithHint("let it finish; pgctl adopt and pgctl release undo each other")
 	}
 
-	next := new(*old)
-	next.Status.OwnerChange = new(*old.Status.OwnerChange)
-	t.giveUpOwnerChange(next, "it was canceled")
+	t.giveUpOwnerChange(withOwnChange(old), "it was canceled")
 	return nil
 }

@@ -88,14 +88,14 @@ func TestAdoptionCountsOnlyStandbysWithTheShutdownCheckpoint(t *testing.T) {
 
 	l, _ := s.state().Leadership("shop")
 	must(t, l.Check())
-	if l.Primary != "aaaaaaaa" || !l.Paused || !slices.Equal(l.Rule.Standbys, []model.Incarnation{"bbbbbbbb"}) {
+	if l.Primary != "aaaaaaaa" || l.Serving || !slices.Equal(l.Rule.Standbys, []model.Incarnation{"bbbbbbbb"}) {
 		t.Errorf("%+v", l)
 	}
 
 	s.advanceTo("")
 	s.expectEnd(model.OpAdopt, model.OpSucceeded, true)
-	if l, _ := s.state().Leadership("shop"); l.Paused {
-		t.Error("failover is still paused")
+	if l, _ := s.state().Leadership("shop"); !l.Serving {
+		t.Error("the primary may not open")
 	}
 }
 
@@ -112,6 +112,67 @@ func TestFailedAdoptionLeavesNothing(t *testing.T) {
 		s.expectEnd(model.OpAdopt, model.OpFailed, false)
 		s.must(adoptionOf("shop"))
 	}
+}
+
+func TestFailedStartReturnsOnlyOnceEveryInstanceHasStopped(t *testing.T) {
+	s := beginAdoption(t)
+	s.advanceTo(model.StepStart)
+	s.report(ReportOwnerChange{Host: "h1"})
+	s.report(ReportOwnerChange{Host: "h2", Error: "no luck"})
+	s.expect(model.StepShutDown, 3)
+
+	s.report(ReportOwnerChange{Host: "h1"})
+	s.report(ReportOwnerChange{Host: "h2"})
+	s.report(ReportOwnerChange{Host: "h3", Error: "it has not stopped"})
+	s.report(ReportOwnerChange{Error: "no heartbeat from h3"})
+	s.expect(model.StepShutDown, 3)
+	s.fails(model.CodeConflict, "", DeleteCluster{Name: "shop"}) // that would remove the data
+	if l, _ := s.state().Leadership("shop"); l.Serving || s.change().Obstacle == "" {
+		t.Errorf("%+v in %+v", l, s.change())
+	}
+
+	s.report(ReportOwnerChange{Host: "h3"})
+	s.expect(model.StepMoveOut, 0)
+	s.advanceTo("")
+	s.expectEnd(model.OpAdopt, model.OpFailed, false)
+}
+
+func TestRemovedHostHoldsUpNoStep(t *testing.T) {
+	for _, lost := range []string{"h1", "h3"} {
+		for _, step := range []model.OwnerChangeStep{model.StepPause, model.StepStopStandbys, model.StepStart} {
+			s := beginAdoption(t)
+			s.must(PutHost{model.Host{Name: lost}})
+			s.advanceTo(step)
+			if step == model.StepStart {
+				s.fails(model.CodeConflict, "", RemoveHost{Name: lost})
+				s.report(ReportOwnerChange{Error: "no report from " + lost})
+			}
+
+			s.must(RemoveHost{Name: lost})
+			for s.change() != nil {
+				if slices.Contains(s.change().Pending(), lost) {
+					t.Fatalf("step %s waits for %s", s.change().Step, lost)
+				}
+				s.report(ReportOwnerChange{Host: s.change().Pending()[0]})
+			}
+			s.expectEnd(model.OpAdopt, model.OpFailed, false)
+		}
+	}
+}
+
+func TestFailedCheckFailsTheOperationAndChangesNoOwner(t *testing.T) {
+	s := beginAdoption(t)
+	s.advanceTo(model.StepCompare)
+	s.report(ReportOwnerChange{Host: "h2", Error: "work_mem differs"})
+	s.advanceTo("")
+	s.expect("", 3)
+	s.expectEnd(model.OpAdopt, model.OpFailed, true)
+
+	s = beginRelease(t)
+	s.advanceTo(model.StepConfirm)
+	s.report(ReportOwnerChange{Host: "h1", Error: "the archive has taken no file"})
+	s.advanceTo("")
+	s.expectEnd(model.OpRelease, model.OpFailed, false)
 }
 
 func TestPatroniDoesNotResumeWithoutItsPrimary(t *testing.T) {

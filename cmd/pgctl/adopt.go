@@ -119,6 +119,9 @@ func printAdoptionPlan(w io.Writer, plan api.AdoptionPlan) {
 	for _, text := range plan.Warnings {
 		fmt.Fprintf(w, "# warning: %s\n", text)
 	}
+	for _, text := range plan.Untried {
+		fmt.Fprintf(w, "# not tried: %s\n", text)
+	}
 	fmt.Fprint(w, plan.Manifest)
 }
 

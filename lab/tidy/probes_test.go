@@ -42,8 +42,9 @@ var withoutProbeTest = map[string]string{
 	"postgres/foreign":   onlyOpens,
 	"postgres/session":   onlyOpens,
 
-	"node/features/adoption":           onlyCatalogs,
+	"node/features/adoption":           "leaves the work in a database to its package outcome",
 	"node/features/adoption/member":    "creates and drops roles and slots, and reassigns what pgctl's roles own",
+	"node/features/adoption/outcome":   onlyCatalogs,
 	"node/features/adoption/plain":     onlyShared,
 	"node/features/adoption/preflight": onlyCatalogs,
 	"node/features/backups":            onlyCatalogs,

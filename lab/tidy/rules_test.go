@@ -119,6 +119,7 @@ var rules = []rule{
 			"backup/repository/keys.go", "backup/repository/snapshot.go", "manifest/clone.go", "model/secrets.go",
 			// The output of the daemon, PostgreSQL and PgBouncer.
 			"cmd/pgctl/internal/dev/logs.go", "node/features/logs/parse.go", "postgres/pooler/clients.go",
+			"node/features/adoption/outcome/appearance.go",
 		},
 		violates: func(n ast.Node) bool {
 			isFlag := mentions(n, "DurationFlag") || mentions(n, "TimestampFlag")

@@ -258,10 +258,9 @@ func changeEvent(plan api.ClusterPlan) []raftstore.Command {
 	}
 }
 
-// proposeOSUser returns the OS user to ask for in case the cluster is new, or 0. Only postgres can write to a
-// directory such as /var/run/postgresql.
+// proposeOSUser returns the OS user to ask for in case the cluster is new, or 0.
 func (h *handlers) proposeOSUser(cluster *model.Cluster) model.OSUser {
-	staysPostgres := cluster.Status.FormerOwner != nil || len(cluster.Spec.SocketDirs) > 0
+	staysPostgres := cluster.Status.FormerOwner != nil || cluster.Spec.NeedsPostgresUser()
 	if !h.Units || staysPostgres || !settings.IsolateClusters.Get(h.Store.State().SettingValue) {
 		return 0
 	}

@@ -24,10 +24,10 @@ func TestWhoMayCallPeerMethods(t *testing.T) {
 			"initdb-options", "inspect-source", "installation",
 			"instance-stopped", "leftovers.list", "leftovers.remove", "maintenance", "mark-repository",
 			"parameters", "plan-request", "predict-losses",
-			"preflight-address", "preflight-member", "preflight-recover", "preview-online-upgrade",
+			"preflight-address", "preflight-member", "preflight-recover", "preflight-rehearse", "preview-online-upgrade",
 			"preview-parameters", "prewarm.list", "prewarm.load", "probe-address",
 			"probe-source", "profile", "reconcile", "reload", "request", "restore-build", "restore-room",
-			"resume-replay", "secret-keys", "try-archive", "upgrade-probe",
+			"resume-replay", "secret-keys", "upgrade-probe",
 		},
 	}
 

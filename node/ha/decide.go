@@ -47,6 +47,12 @@ func Decide(v View) Decision {
 			Rejection: refuse(v.Request, "the cluster is stopped"),
 		}
 	}
+	if v.Spec.OnTrial {
+		return Decision{
+			Waiting:   "the adoption is starting the instances closed",
+			Rejection: refuse(v.Request, "the cluster is being adopted"),
+		}
+	}
 	if v.Request != nil && v.Request.isMaintenance() {
 		return decideMaintenance(v)
 	}

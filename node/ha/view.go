@@ -58,6 +58,9 @@ type Spec struct {
 	Instances int `json:"instances"`
 	// MaximumLag is maximum_lag_on_failover in bytes, or zero for no limit. It applies to lease mode only.
 	MaximumLag int64 `json:"maximumLag,omitempty"`
+	// OnTrial is true while an adoption may still return the cluster to its former owner. Nothing is decided then, so
+	// the primary stays closed, and no instance is promoted or replaced.
+	OnTrial bool `json:"onTrial,omitempty"`
 }
 
 // Request is a switchover, failover or maintenance request. The zero Request is a switchover to the best

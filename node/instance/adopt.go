@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
 )
 
@@ -20,7 +21,13 @@ func moveIn(e env, state *stateStore, c *model.Cluster) error {
 		return nil
 	}
 
-	if moved, err := e.pg.MoveIn(context.Background(), owner, m); err != nil || !moved {
+	if c.Status.OwnerChange.Stops() {
+		return node.ErrWithdrawn
+	}
+	switch moved, err := e.pg.MoveIn(context.Background(), owner, m); {
+	case err == nil && !moved && c.Status.OwnerChange.In(model.StepStart):
+		return model.Errorf(model.CodeRefused, "the daemon cannot find %s", m.DataDir)
+	case err != nil || !moved:
 		return err
 	}
 	if isStandby := m.Host != owner.Members[0].Host; isStandby {

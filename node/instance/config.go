@@ -247,6 +247,7 @@ func (c *configurator) settings(spec model.ClusterSpec, st *protocolState) (conf
 		DaemonUser:      c.daemonUser,
 		Shortage:        c.space.state().wanted,
 	}
+	settings.TryRules = c.cluster.get().Status.OwnerChange.In(model.StepStart)
 	settings.Statements = c.pg.MayLoadStatements()
 	settings.LZ4 = c.allHaveLZ4 != nil && c.allHaveLZ4(spec.Version)
 	sizes := c.space.state().sizes

@@ -121,7 +121,9 @@ func TestCheckMounted(t *testing.T) {
 
 // A release leaves the directory and the links of an instance behind. They must not decide where an adoption puts it.
 func TestAdoptionIgnoresTheRootsOfAnEarlierInstance(t *testing.T) {
-	usual, nvme, wal := t.TempDir(), t.TempDir(), t.TempDir()
+	usual := t.TempDir()
+	nvme := t.TempDir()
+	wal := t.TempDir()
 	d := Disks{usual, map[string]volume.Pool{"nvme": {Path: nvme}}}
 	place := func(c model.Cluster, wantData, wantWAL string) {
 		t.Helper()

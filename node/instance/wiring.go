@@ -57,7 +57,7 @@ func openComponents(deps Deps, self model.Instance, cluster model.Cluster) (*com
 			"PostgreSQL %d is not installed on this host", cluster.Spec.Version).
 			WithHint("install it, or add its directory to postgres_paths")
 	}
-	root, walRoot, err := deps.Disks.place(self.Name, &cluster.Spec)
+	root, walRoot, err := deps.Disks.place(self.Name, &cluster)
 	if err != nil {
 		return nil, err
 	}

@@ -3093,6 +3093,7 @@ components:
         changes: {type: array, items: {$ref: '#/components/schemas/AdoptionChange'}}
         warnings: {type: array, items: {type: string}, description: what else would change or break}
         risks: {type: array, items: {type: string}, description: that the cluster runs today}
+        untried: {type: array, items: {type: string}, description: what only the adoption itself can try}
         needsRecovery: {type: boolean, description: '`needsRecovery` is true if no server runs in the data directory, so that the rest is unknown.'}
         operation: {type: integer, description: '`operation` is the adoption, if it has begun.'}
     AdoptionRequest:
@@ -3697,6 +3698,9 @@ components:
         patroniPort: {type: integer, description: of the API that answers like Patroni's}
         listenAddresses: {type: array, items: {type: string}, description: further ones; a host uses those that it has}
         socketDirs: {type: array, items: {type: string}, description: further directories for the Unix socket}
+        patroniAddresses: {type: array, items: {type: string}, description: '`patroniAddresses` replaces `listenAddresses` for the API that answers like Patroni''s, unless it is empty.'}
+        walDirectory: {type: string, description: '`walDirectory` is a path on each host, which takes the place of a pool for the WAL of new instances.'}
+        runAsPostgres: {type: boolean, description: '`runAsPostgres` keeps a new cluster from getting an OS user of its own.'}
         onlineUpgrade: {type: boolean, description: major upgrades use logical replication instead of pg_upgrade}
         preparedDatabases: {type: object, additionalProperties: {$ref: '#/components/schemas/PreparedDatabase'}}
         slots: {type: object, additionalProperties: {$ref: '#/components/schemas/Slot'}, description: permanent replication slots}
@@ -4232,7 +4236,7 @@ components:
         systemID: {type: string}
         timeline: {type: integer}
         members: {type: array, items: {$ref: '#/components/schemas/Member'}, description: the primary first}
-        archived: {type: boolean, description: its archive command worked}
+        announced: {type: array, items: {type: string}, description: '`announced` has the subjects of the differences that the plan of the adoption has named.'}
     Generation:
       type: object
       description: 'Generation is the data that a cluster has had between two restores in place or upgrades: its directories on the hosts. Its backups are in the cluster''s history; see SeriesEntry.'
@@ -5019,6 +5023,7 @@ components:
         name: {type: string, description: in Patroni; empty for a plain server}
         host: {type: string}
         dataDir: {type: string}
+        walDir: {type: string, description: 'where pg_wal leads, if that is a link'}
         configFile: {type: string, description: 'postgresql.conf, which may be outside `dataDir`'}
         unit: {type: string, description: '`unit` is the systemd unit that runs Patroni. For a plain server it is that of PostgreSQL, if there is one.'}
         otherUnits: {type: array, items: {type: string}, description: '`otherUnits` must not run either while pgctl has the cluster, such as vip-manager.'}
@@ -5249,14 +5254,18 @@ components:
       required: [kind, step, began, members]
       properties:
         kind: {type: string, enum: [backup, drill, dump, delete-backup, restore, clone, upgrade, move, cutover, restart, reinit, switchover, rotation, delete, scrub, restore-object, copy, adoption, release]}
-        step: {type: string, enum: [prepare, pause, disable, stop-primary, stop-standbys, start, verify, revert, check, shut-down, move-out, start-primary, start-standbys, resume, unknown]}
+        step: {type: string, enum: [prepare, pause, disable, stop-primary, stop-standbys, start, verify, compare, revert, check, shut-down, move-out, start-primary, start-standbys, resume, confirm, unknown]}
         began: {type: integer, description: store index at which `step` began}
         done: {type: array, items: {type: string}, description: hosts that have completed `step`}
+        gone: {type: array, items: {type: string}, description: 'hosts that an admin has removed, for which no step waits'}
         scope: {type: string, description: as in FormerOwner; empty if the other side is plain PostgreSQL}
         members: {type: array, items: {$ref: '#/components/schemas/Member'}, description: the primary first}
         epoch: {type: integer, description: in which a release began}
         failure: {type: string, description: '`failure` is why an adoption is being reverted.'}
+        withdrawn: {type: boolean, description: '`withdrawn` is true if it has failed in StepStart. It is then reverted by the steps of a release.'}
         primaryFound: {type: boolean, description: '`primaryFound` is true once the primary of a failed adoption is known to be stopped or within Patroni''s reach.'}
+        obstacle: {type: string, description: '`obstacle` is why `step` is being retried.'}
+        failedChecks: {type: array, items: {type: string}, description: '`failedChecks` is what is wrong with the outcome.'}
     PackCounts:
       type: object
       description: PackCounts is the number of packs with each verdict.

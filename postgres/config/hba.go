@@ -65,6 +65,9 @@ func (s Settings) hba() (string, error) {
 		lines = slices.Concat(lines, subscribers, s.Shortage.hbaLines(), user)
 	}
 	lines = append(lines, "local all,replication all reject", "host all,replication all all reject")
+	if s.TryRules && !s.Open { // they are parsed, but no connection gets this far
+		lines = append(lines, user...)
+	}
 	return strings.Join(lines, "\n") + "\n", nil
 }
 

@@ -1,6 +1,9 @@
 package config
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
 
 func TestCheckIdent(t *testing.T) {
 	for line, valid := range map[string]bool{
@@ -50,5 +53,14 @@ func TestLDAPOption(t *testing.T) {
 		if got, err := LDAPOption(password); got != want || (err != nil) != (want == "") {
 			t.Errorf("%q: got %q (%v), want %q", password, got, err, want)
 		}
+	}
+}
+
+func TestRulesOnTrialAdmitNobody(t *testing.T) {
+	const line = "host all all all md5"
+	text, err := Settings{HBA: []string{line}, TryRules: true}.hba()
+	if want := "local all,replication all reject\nhost all,replication all all reject\n" + line + "\n"; err != nil ||
+		!strings.HasSuffix(text, want) || strings.Count(text, line) != 1 {
+		t.Errorf("got %v and\n%s", err, text)
 	}
 }

@@ -77,6 +77,7 @@ type Settings struct {
 	ReplayDelay     time.Duration // recovery_min_apply_delay; 0 for a promotable instance
 	SyncSlots       bool          // synchronize the primary's failover slots while the standby is open
 	HurryVacuum     bool          // wraparound is near, and nothing holds back VACUUM
+	TryRules        bool          // though closed, it must fail to start if PostgreSQL rejects a line of HBA
 	SlotCopies      bool          // it has logical slots that must stay usable while it is a standby
 	Disks           DiskLimits
 	PollInterval    time.Duration // of RestoreCommand if that is the only source of WAL; otherwise 0

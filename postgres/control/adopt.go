@@ -12,8 +12,9 @@ import (
 	"github.com/pgctl/pgctl/system/userfs"
 )
 
-// MoveIn renames the data directory of an adopted member to PGData, and removes the slots that Patroni had for the
-// members. It reports whether PGData exists then. It can be repeated until PostgreSQL is first started.
+// MoveIn renames the data directory of an adopted member to PGData, and its WAL directory to WALDir if there are both.
+// It removes the slots that Patroni had for the members, and reports whether PGData exists then. It can be repeated
+// until PostgreSQL is first started.
 //
 // It fails with model.CodeRefused, and changes nothing, unless the directory is as the adoption has stopped it.
 func (i *Instance) MoveIn(ctx context.Context, owner *model.FormerOwner, m model.Member) (bool, error) {
@@ -37,6 +38,10 @@ func (i *Instance) MoveIn(ctx context.Context, owner *model.FormerOwner, m model
 		return false, err
 	}
 
+	if err := i.moveWALIn(m.WALDir); err != nil {
+		return false, fmt.Errorf("move %s: %w", m.WALDir, err)
+	}
+
 	var slots []string
 	for _, other := range owner.Members {
 		slots = append(slots, other.Slot())
@@ -45,6 +50,37 @@ func (i *Instance) MoveIn(ctx context.Context, owner *model.FormerOwner, m model
 		return false, err
 	}
 	return true, i.writeMarker(i.PGData())
+}
+
+func (i *Instance) moveWALIn(from string) error {
+	if from == "" || i.WALRoot == "" {
+		return nil
+	}
+
+	if _, err := userfs.Own.Lstat(i.WALDir()); errors.Is(err, fs.ErrNotExist) {
+		if err := i.makeWALParents(); err != nil {
+			return err
+		}
+		if err := userfs.PinRealPath(from, i.renameToWALDir); err != nil {
+			return err
+		}
+	}
+	if info, err := userfs.Own.Lstat(i.WALDir()); err != nil || !i.isOwnDir(info) {
+		return errors.Join(err, errors.New("it was replaced while it was being moved"))
+	}
+
+	sync := func(from string) error { return userfs.Own.SyncDirs(filepath.Dir(i.WALDir()), filepath.Dir(from)) }
+	if err := userfs.PinRealPath(from, sync); err != nil {
+		return err
+	}
+	return LinkWAL(i.Files(), i.PGData(), i.WALDir())
+}
+
+func (i *Instance) renameToWALDir(from string) error {
+	if info, err := userfs.Own.Lstat(from); err != nil || !i.isOwnDir(info) {
+		return errors.Join(err, errors.New("it is no directory of the instance's OS user"))
+	}
+	return userfs.Own.Rename(from, i.WALDir())
 }
 
 // checkMovedIn sets aside what the user has put in the place of the data between the check and the rename. The daemon

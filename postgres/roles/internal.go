@@ -14,6 +14,8 @@ import (
 type Repair struct {
 	Problem string // what is wrong, such as "role pgctl is missing"
 	SQL     string // may contain a password verifier
+
+	SetsPassword bool `db:"-"`
 }
 
 // WrongPassword is the Problem of the Repair that sets the replication password.
@@ -96,6 +98,8 @@ func CheckInternal(ctx context.Context, conn *pgx.Conn, password string, tolerat
 	return append([]Repair{{
 		Problem: WrongPassword,
 		SQL:     "alter role " + config.ReplicationRole + " password '" + v + "'", // a verifier needs no escaping
+
+		SetsPassword: true,
 	}}, repairs...), nil
 }
 

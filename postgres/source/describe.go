@@ -97,6 +97,11 @@ func Describe(ctx context.Context, name string, connect Connector) (s Descriptio
 	return s, ctx.Err()
 }
 
+// SettingsSQL returns Description.Settings as a JSON object.
+const SettingsSQL = `select coalesce(json_object_agg(lower(name), setting order by priority), '{}') from (
+	select name, setting, seqno priority from pg_file_settings where applied
+	union all select name, current_setting(name), 1000000 from pg_settings where source = 'command line') x`
+
 func (s *Description) readServer(ctx context.Context, conn *pgx.Conn) error {
 	err := conn.QueryRow(ctx, `select pg_is_in_recovery(), (select sum(pg_database_size(oid))::bigint from pg_database),
 		pg_size_bytes(current_setting('wal_segment_size')),
@@ -108,9 +113,7 @@ func (s *Description) readServer(ctx context.Context, conn *pgx.Conn) error {
 		array(select slot_name::text from pg_replication_slots where slot_type = 'logical' order by 1),
 		array(select r.application_name from pg_stat_replication r join pg_stat_activity a using (pid)
 			where a.datid is null and r.replay_lsn is not null and r.application_name !~ '^pgctl-' order by 1),
-		(select coalesce(json_object_agg(lower(name), setting order by priority), '{}') from (
-			select name, setting, seqno priority from pg_file_settings where applied
-			union all select name, current_setting(name), 1000000 from pg_settings where source = 'command line') x)`,
+		(`+SettingsSQL+`)`,
 		config.AgentRole).Scan(&s.InRecovery, &s.Bytes, &s.SegmentBytes, &s.FreeSlots, &s.FreeSenders,
 		&s.HasRole, &s.RoleIsUsable, &s.Tablespaces, &s.LogicalSlots, &s.Standbys, &s.Settings)
 	if err != nil {

@@ -94,5 +94,11 @@ func PinRealPath(path string, use func(pinned string) error) error {
 		return &fs.PathError{Op: "open without following links", Path: filepath.Dir(path), Err: err}
 	}
 	defer func() { _ = unix.Close(dir) }() // only a handle
-	return use("/proc/self/fd/" + strconv.Itoa(dir) + "/" + filepath.Base(path))
+
+	pinned := "/proc/self/fd/" + strconv.Itoa(dir) + "/" + filepath.Base(path)
+	err = use(pinned)
+	if failure, ok := errors.AsType[*fs.PathError](err); ok && failure.Path == pinned {
+		failure.Path = path
+	}
+	return err
 }

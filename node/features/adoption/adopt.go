@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/pgctl/pgctl/api"
@@ -109,6 +110,9 @@ func (h handlers) newAdoption(ctx context.Context, request api.AdoptionRequest) 
 	if len(plan.Refusals) == 0 && !plan.NeedsRecovery {
 		h.checkManifest(ctx, &found, &plan)
 	}
+	if len(plan.Refusals) == 0 && !plan.NeedsRecovery {
+		plan.Refusals, plan.Untried = h.examiner.Rehearse(ctx, &found, request.DryRun)
+	}
 
 	switch {
 	case request.DryRun:
@@ -140,6 +144,10 @@ func (h handlers) checkManifest(ctx context.Context, found *preflight.Result, pl
 	if err != nil {
 		plan.Refusals = append(plan.Refusals, strings.Join(strings.Fields(err.Error()), " "))
 	}
+	for _, c := range plan.Changes {
+		plan.Owner.Announced = append(plan.Owner.Announced, c.Subject)
+	}
+	plan.Owner.Announced = slices.Compact(plan.Owner.Announced)
 	for _, c := range result.Clusters {
 		plan.Warnings = append(plan.Warnings, c.Warnings...)
 	}
@@ -210,7 +218,7 @@ func addFormerOwner(p *feature.Plan) ([]string, error) {
 	switch want := &p.Wanted.Spec; {
 	case p.Current != nil || p.Wanted.Name != examined.Name:
 		return nil, model.Invalid("metadata.name", "must be %s, which must not exist yet", examined.Name)
-	case want.Pool != have.Pool || want.WALVolume != have.WALVolume:
+	case want.Pool != have.Pool || want.WALVolume.Pool != have.WALVolume.Pool:
 		return nil, model.Invalid("spec.volume", "must name the pools that the data is in")
 	}
 

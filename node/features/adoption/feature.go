@@ -13,7 +13,6 @@ import (
 	"github.com/pgctl/pgctl/node/features/adoption/preflight"
 	"github.com/pgctl/pgctl/node/health"
 	"github.com/pgctl/pgctl/node/operations"
-	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -24,8 +23,6 @@ type StatusFunc func(*raftstore.State, *model.Cluster) api.ClusterStatus
 // New returns the feature. It creates clusters through restAPI, so that they are planned like any other.
 func New(env feature.Env, restAPI http.Handler, status StatusFunc) feature.Feature {
 	h := handlers{Env: env, examiner: preflight.New(env), restAPI: restAPI}
-	methods := h.examiner.Methods()
-	methods[methodTryArchive] = peer.Handle(peer.ServersOnly, worker{env}.tryArchive)
 	planner := feature.Planner{
 		Complete: []feature.Step{addFormerOwner},
 		Review:   []feature.ReviewFunc{notePlanned, warnOfUpgrade},
@@ -33,7 +30,7 @@ func New(env feature.Env, restAPI http.Handler, status StatusFunc) feature.Featu
 
 	return feature.Feature{
 		Routes:            h.routes(),
-		Methods:           methods,
+		Methods:           h.examiner.Methods(),
 		HostControllers:   []service.Controller{worker{env}.controller()},
 		LeaderControllers: []service.Controller{supervisor{env, status}.controller()},
 		Planner:           planner,

@@ -18,9 +18,7 @@ import (
 
 const (
 	superviseInterval = 100 * time.Millisecond
-	// startTimeout is how long failover stays paused for an adopted primary that does not open.
-	startTimeout  = 15 * time.Second
-	verifyTimeout = 2 * time.Minute
+	verifyTimeout     = 2 * time.Minute
 )
 
 // A supervisor ends the steps that no host can end: those that wait for the whole cluster, or for a host that is down.
@@ -62,7 +60,7 @@ func (s supervisor) superviseStep(key service.Key) service.Step {
 			return 0, nil
 		}
 
-		problem, isDue := s.judge(ctx, state, &c, clock.SinceBoot()-began)
+		problem, isDue := s.judge(state, &c, clock.SinceBoot()-began)
 		if !isDue || (problem == reported && !o.MaySkip()) {
 			return superviseInterval, nil
 		}
@@ -75,30 +73,42 @@ func (s supervisor) superviseStep(key service.Key) service.Step {
 }
 
 // judge reports whether there is something to say about a step that has lasted for age.
-func (s supervisor) judge(
-	ctx context.Context, state *raftstore.State, c *model.Cluster, age time.Duration,
-) (problem string, isDue bool) {
+func (s supervisor) judge(state *raftstore.State, c *model.Cluster, age time.Duration) (problem string, isDue bool) {
 	o := c.Status.OwnerChange
 	switch o.Step {
 	case model.StepStart:
-		primary := o.Members[0]
-		isOpen := slices.ContainsFunc(s.LiveStatus(c.Name), func(live api.LiveStatus) bool {
-			return live.Incarnation == primary.Incarnation && live.Open
-		})
-		return "", isOpen || age > startTimeout || s.HostStatus()[primary.Host].State == model.HostUnreachable
+		return judgeStart(o, s.HostStatus(), s.LiveStatus(c.Name), age)
 	case model.StepVerify:
 		status := s.status(state, c)
 		l, _ := state.Leadership(c.Name) // a switchover hides other problems
 		if l.Phase != model.Steady || status.WithoutWarnings().Health != api.LevelHealthy {
 			return status.Summary, age > verifyTimeout
 		}
-		if problem := s.unprovenArchive(ctx, state, c); problem != "" {
-			return problem, age > verifyTimeout
-		}
-		return rebuiltMember(state, o.Members), true
+		return "", true
 	default:
 		return awaitedHosts(o, s.HostStatus())
 	}
+}
+
+// judgeStart ends the start without a host that is lost meanwhile, provided that all other members have started. The
+// way back would have to wait for that host, whereas pgctl can fail over.
+func judgeStart(
+	o *model.OwnerChange, hosts map[string]ha.HostStatus, live []api.LiveStatus, age time.Duration,
+) (problem string, isDue bool) {
+	var lost, started int
+	for _, m := range o.Members {
+		runs := func(s api.LiveStatus) bool { return s.Incarnation == m.Incarnation && s.State == api.StateRunning }
+		if host := hosts[m.Host]; host.Lost() || host.State == model.HostUnreachable {
+			lost++
+		} else if slices.ContainsFunc(live, runs) {
+			started++
+		}
+	}
+
+	if lost > 0 && started > 0 && lost+started == len(o.Members) {
+		return "", true
+	}
+	return "no report from " + strings.Join(o.Pending(), ", "), age > 2*startTimeout
 }
 
 // awaitedHosts reports whether a step waits in vain: for any lost host while it can be given up, and otherwise only for
@@ -108,6 +118,13 @@ func awaitedHosts(o *model.OwnerChange, hosts map[string]ha.HostStatus) (problem
 		status, isKnown := hosts[name]
 		return isKnown && !status.Lost()
 	})
-	inVain = len(lost) > 0 && (o.Reversible() || len(lost) == len(o.Pending()))
-	return "no heartbeat from " + strings.Join(lost, ", "), inVain
+	if len(lost) == 0 {
+		return "", false
+	}
+
+	problem = "no heartbeat from " + strings.Join(lost, ", ")
+	if !o.Reversible() && !o.MaySkip() {
+		problem += "; start it or, if it stays off for good, run pgctl host remove " + lost[0]
+	}
+	return problem, o.Reversible() || len(lost) == len(o.Pending())
 }

@@ -1,13 +1,14 @@
 package adoption
 
 import (
+	"io/fs"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/feature"
+	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/ha"
 )
 
@@ -40,28 +41,48 @@ func TestWhenAStepWaitsInVain(t *testing.T) {
 	}
 }
 
-func TestWhenFailoverResumesAfterAnAdoption(t *testing.T) {
+func TestWhenAStartEndsWithoutAHost(t *testing.T) {
 	members := []model.Member{{Host: "db1", Incarnation: "primary"}, {Host: "db2", Incarnation: "standby"}}
-	cluster := model.Cluster{Status: model.Status{
-		OwnerChange: &model.OwnerChange{Step: model.StepStart, Members: members},
-	}}
+	change := &model.OwnerChange{Step: model.StepStart, Members: members}
 	for _, c := range []struct {
-		open model.Incarnation
-		host model.HostState
-		age  time.Duration
-		want bool
+		primaryHost     model.HostState
+		standby         api.RunState
+		age             time.Duration
+		goesOn, givesUp bool
 	}{
-		{open: "standby", host: model.HostUp},
-		{open: "primary", host: model.HostUp, want: true},
-		{open: "standby", host: model.HostUp, age: 2 * startTimeout, want: true},
-		{open: "standby", host: model.HostUnreachable, want: true},
+		{primaryHost: model.HostUp, standby: api.StateRunning},
+		{primaryHost: model.HostUnreachable, standby: api.StateRunning, goesOn: true},
+		{primaryHost: model.HostUnreachable, standby: api.StateStarting},
+		{primaryHost: model.HostUp, standby: api.StateRunning, age: 3 * startTimeout, givesUp: true},
 	} {
-		s := supervisor{Env: feature.Env{
-			LiveStatus: func(string) []api.LiveStatus { return []api.LiveStatus{{Incarnation: c.open, Open: true}} },
-			HostStatus: func() map[string]ha.HostStatus { return map[string]ha.HostStatus{"db1": {State: c.host}} },
-		}}
-		if _, got := s.judge(t.Context(), nil, &cluster, c.age); got != c.want {
-			t.Errorf("%+v: got %v", c, got)
+		hosts := map[string]ha.HostStatus{"db1": {State: c.primaryHost}, "db2": {State: model.HostUp}}
+		live := []api.LiveStatus{{Incarnation: "standby", State: c.standby}}
+		problem, isDue := judgeStart(change, hosts, live, c.age)
+		if (isDue && problem == "") != c.goesOn || (isDue && problem != "") != c.givesUp {
+			t.Errorf("%+v: got %q, %v", c, problem, isDue)
+		}
+	}
+}
+
+func TestWhenAnInstanceHasStartedClosed(t *testing.T) {
+	for _, c := range []struct {
+		report       ha.Report
+		openErr      error
+		waits, fails bool
+	}{
+		{waits: true},
+		{openErr: node.ErrVolumePending, waits: true},
+		{openErr: fs.ErrPermission, fails: true},
+		{report: ha.Report{State: ha.Down, Failure: "PostgreSQL exited"}, fails: true},
+		{report: ha.Report{State: ha.Running, IncarnationLost: "required WAL has been removed"}, fails: true},
+		{report: ha.Report{State: ha.Running}, waits: true},
+		{report: ha.Report{State: ha.Running, Upstream: "pgctl.aaaaaaaa@1"}},
+		{report: ha.Report{State: ha.Running, Primary: true}, waits: true},
+		{report: ha.Report{State: ha.Running, Primary: true, Confirmed: &ha.Confirmation{}}},
+	} {
+		missing, failure := judgeClosedStart(&c.report, c.openErr, false)
+		if (missing != "") != c.waits || (failure != nil) != c.fails {
+			t.Errorf("%+v: got %q, %v", c, missing, failure)
 		}
 	}
 }

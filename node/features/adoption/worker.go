@@ -8,14 +8,18 @@ import (
 	"slices"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/node/features/adoption/member"
+	"github.com/pgctl/pgctl/node/features/adoption/outcome"
 	"github.com/pgctl/pgctl/node/features/adoption/plain"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/node/service"
+	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/raftstore"
 	"github.com/pgctl/pgctl/system/process"
 	"github.com/pgctl/pgctl/system/userfs"
@@ -78,7 +82,10 @@ func (w worker) reconcile(ctx context.Context, key service.Key) (time.Duration, 
 	reporting, cancel := context.WithTimeout(context.WithoutCancel(ctx), ha.HangTimeout)
 	defer cancel()
 	_, err := w.Store.Apply(reporting, report)
-	if err := errors.Join(failure, err); err != nil || !o.In(model.StepResume) {
+	if o.Checking() { // a failed check is not repeated
+		failure = nil
+	}
+	if err := errors.Join(failure, err); err != nil || !o.In(model.StepConfirm) {
 		return 0, err
 	}
 	return 0, userfs.Own.RemoveAll(w.recordFile(&c))
@@ -91,8 +98,15 @@ func (w worker) recordFile(c *model.Cluster) string {
 func (w worker) doStep(ctx context.Context, c *model.Cluster) (result member.Result, err error) {
 	o := c.Status.OwnerChange
 	self, _ := model.MemberOn(o.Members, w.Config.Name)
-	if o.In(model.StepShutDown) {
-		return result, w.awaitShutdown(ctx, self)
+	switch o.Step {
+	case model.StepStart:
+		return result, w.awaitClosedStart(ctx, c, self)
+	case model.StepCompare:
+		return result, w.compare(ctx, c, self)
+	case model.StepShutDown:
+		if err := w.awaitShutdown(ctx, self); err != nil || !o.Withdrawn {
+			return result, err
+		}
 	}
 
 	postgres, _ := (&model.Host{Postgres: w.Postgres.Versions()}).Installation(c.Spec.Version)
@@ -103,8 +117,8 @@ func (w worker) doStep(ctx context.Context, c *model.Cluster) (result member.Res
 	if err != nil {
 		return result, err
 	}
-	if o.In(model.StepCheck) {
-		if err := w.describeInstance(&request, self); err != nil {
+	if o.In(model.StepCheck, model.StepShutDown) {
+		if err := w.describeInstance(ctx, &request, self); err != nil {
 			return result, err
 		}
 	}
@@ -113,7 +127,8 @@ func (w worker) doStep(ctx context.Context, c *model.Cluster) (result member.Res
 	return result, err
 }
 
-func (w worker) describeInstance(request *member.Request, self model.Member) error {
+func (w worker) describeInstance(ctx context.Context, request *member.Request, self model.Member) error {
+	c := &request.Cluster
 	i, _ := w.Store.State().Instance(self.Instance)
 	pg, err := w.Handle(i)
 	if err != nil {
@@ -121,12 +136,32 @@ func (w worker) describeInstance(request *member.Request, self model.Member) err
 	}
 
 	request.PGData = pg.PGData()
-	if request.Cluster.Status.OwnerChange.Scope != "" {
+	if pg.WALRoot != "" && userfs.Own.Exists(pg.WALDir()) {
+		request.WALDir = pg.WALDir()
+	}
+	if c.Status.OwnerChange.Withdrawn {
 		return nil
 	}
-	asPlain, err := plain.NewRequest(w.Env, &request.Cluster, i)
+
+	err = withSession(ctx, pg, func(conn *pgx.Conn) (err error) {
+		request.Baseline, err = outcome.Measure(ctx, conn, pg.Files(), c.Spec.ArchiveCommand != "")
+		return err
+	})
+	if err != nil || c.Status.OwnerChange.Scope != "" {
+		return err
+	}
+	asPlain, err := plain.NewRequest(w.Env, c, i)
 	request.Plain = &asPlain
 	return err
+}
+
+func withSession(ctx context.Context, pg *control.Handle, do func(*pgx.Conn) error) error {
+	conn, err := pg.Connect(ctx, "postgres")
+	if err != nil {
+		return err
+	}
+	defer conn.Close(ctx)
+	return do(conn)
 }
 
 // awaitShutdown waits for the agent, which the failover controller has told to stop the instance.
@@ -153,8 +188,8 @@ func (w worker) checkShutDown(self model.Member) error {
 	}
 
 	local, _ := w.Node.Local(i.Name)
-	isKnown := i.Desired == model.DesiredStopped && local.Report.Details.Assignment == i.Revision
-	if _, _, _, running := pg.Processes.Find(pg.PGData()); running || !isKnown {
+	isKnown := local.Report.Details.Assignment == i.Revision || w.Node.OpenError(i) != nil
+	if _, _, _, running := pg.Processes.Find(pg.PGData()); running || !isKnown || i.Desired != model.DesiredStopped {
 		return fmt.Errorf("%s has not stopped", i.Name)
 	}
 	// A repository that fails must not keep anybody from leaving.

@@ -88,6 +88,7 @@ type World struct {
 	tracing            bool
 	promotedExternally bool // ExternalPromotion has occurred
 	restored           bool // StoreRestored has occurred
+	onTrial            bool // see ha.Spec
 	originsRemoved     bool // the WAL of all promotions so far has left pg_wal
 	timelineReused     bool // a timeline ID may have been reallocated since a restore
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/roles"
 	"github.com/pgctl/pgctl/postgres/wal"
 	"github.com/pgctl/pgctl/system/netif"
 )
@@ -20,9 +21,14 @@ import (
 // headStart is how long the standbys of a failed adoption wait for the primary to run again.
 const headStart = 20 * time.Second
 
-const hasAgentRoleSQL = "select exists (select from pg_roles where rolname = '" + config.AgentRole + "')"
+const (
+	hasAgentRoleSQL = "select exists (select from pg_roles where rolname = '" + config.AgentRole + "')"
+	// hadRolesSQL is not affected by createRoles, which sets no password.
+	hadRolesSQL = "select exists (select from pg_authid where rolname = '" + config.ReplicationRole +
+		"' and rolpassword is not null)"
+)
 
-// prepare records the way back, and creates the role as which the agents log in. They create the other roles.
+// prepare records the way back, and creates pgctl's roles.
 func (j *job) prepare(ctx context.Context) (err error) {
 	j.record = record{Parameters: j.Cluster.Spec.Parameters, Active: activeUnits(ctx, j.self.OtherUnits)}
 	if j.change.Scope != "" {
@@ -33,22 +39,40 @@ func (j *job) prepare(ctx context.Context) (err error) {
 	if err := errors.Join(err, j.readConfiguration()); err != nil {
 		return err
 	}
-	if err := j.save(); err != nil {
-		return err
-	}
 
 	return j.withSession(ctx, func(conn *pgx.Conn) error {
+		if err := conn.QueryRow(ctx, hadRolesSQL).Scan(&j.record.HadRoles); err != nil {
+			return err
+		}
+		if err := j.save(); err != nil {
+			return err
+		}
 		if err := j.checkRole(ctx, conn); err != nil || !j.isPrimary {
 			return err
 		}
+		return createRoles(ctx, conn)
+	})
+}
 
-		var exists bool
-		if err := conn.QueryRow(ctx, hasAgentRoleSQL).Scan(&exists); err != nil || exists {
+// createRoles leaves only the password to the primary's agent, whose repairs would otherwise lengthen the outage. The
+// first round creates the roles, and the second grants their privileges.
+func createRoles(ctx context.Context, conn *pgx.Conn) error {
+	for range 2 {
+		repairs, err := roles.CheckInternal(ctx, conn, "")
+		if err != nil {
 			return err
 		}
-		_, err := conn.Exec(ctx, "create role "+config.AgentRole+" superuser login")
-		return err
-	})
+
+		for _, repair := range repairs {
+			if repair.SetsPassword {
+				continue
+			}
+			if _, err := conn.Exec(ctx, repair.SQL); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // readConfiguration reads the files that pgctl overwrites, and those that a new copy would get from another member.
@@ -117,6 +141,9 @@ func (j *job) disable(ctx context.Context) error {
 			return err
 		}
 		if err := awaitTrue(ctx, conn, "the replay of pgctl's role", hasAgentRoleSQL); err != nil {
+			return err
+		}
+		if err := j.recordBefore(ctx, conn); err != nil {
 			return err
 		}
 		if err := blockUnits(ctx, j.units(), j.Cluster.Name); err != nil {
@@ -277,11 +304,9 @@ func (j *job) resumeReverted(ctx context.Context) error {
 		}
 	}
 
-	if j.isRunning() {
-		_ = j.withSession(ctx, func(conn *pgx.Conn) error { // fails on a standby; a role without a password is harmless
-			_, err := conn.Exec(ctx, "drop role if exists "+config.AgentRole)
-			return err
-		})
+	if j.isRunning() && !j.record.HadRoles {
+		// Roles without a password are harmless.
+		_ = j.withSession(ctx, func(conn *pgx.Conn) error { return j.dropRoles(ctx, conn) })
 	}
 	return nil
 }

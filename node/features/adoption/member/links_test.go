@@ -106,6 +106,7 @@ func plantedJob(t *testing.T, v victim, change model.OwnerChange, isRenamed bool
 		Files: map[string]string{"pgdata/postgresql.conf": "after", "tls/server.crt": "after"},
 	}
 	j.record = record{PGData: j.PGData, Plain: j.Plain, Files: map[string][]byte{j.self.ConfigFile: []byte("after")}}
+	j.record.Before = &Before{}
 	if change.Scope != "" {
 		j.record.Patroni = &foreign.Patroni{Process: foreign.Process{User: user, Dir: home, Args: []string{"./patroni"}}}
 	}
@@ -156,6 +157,7 @@ func TestPlantedLinks(t *testing.T) {
 		for kind, change := range map[string]model.OwnerChange{
 			"adoption of a server": {Kind: model.OpAdopt},
 			"adoption of Patroni":  {Kind: model.OpAdopt, Scope: "old"},
+			"withdrawal":           {Kind: model.OpAdopt, Withdrawn: true},
 			"plain release":        {Kind: model.OpRelease},
 			"release to Patroni":   {Kind: model.OpRelease, Scope: "old"},
 		} {

@@ -19,6 +19,7 @@ import (
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/features/adoption/outcome"
 	"github.com/pgctl/pgctl/node/features/adoption/plain"
 	"github.com/pgctl/pgctl/postgres/foreign"
 	"github.com/pgctl/pgctl/system/process"
@@ -39,9 +40,11 @@ type Request struct {
 
 	User foreign.User // the host's postgres_user
 
-	// These are set in model.StepCheck, since the instance leaves the store later.
-	PGData string
-	Plain  *plain.Request // nil for a release to Patroni
+	// These are set in the first step of the way back, since the instance leaves the store later.
+	PGData   string
+	WALDir   string           // empty unless pg_wal leads to a directory of pgctl
+	Baseline outcome.Baseline // only in a release
+	Plain    *plain.Request   // nil for a release to Patroni
 }
 
 // A Result has the fields of that name in raftstore.ReportOwnerChange.
@@ -57,8 +60,11 @@ type record struct {
 	Parameters map[string]string `json:"parameters,omitempty"` // of the spec at that time
 	Arguments  []string          `json:"arguments,omitempty"`  // of the postmaster
 	Active     []string          `json:"active,omitempty"`     // those of the member's OtherUnits that were running
+	HadRoles   bool              `json:"hadRoles,omitempty"`   // of pgctl, from an earlier release
+	Before     *Before           `json:"before,omitempty"`
 
 	PGData   string         `json:"pgdata,omitempty"`
+	WALDir   string         `json:"walDir,omitempty"`
 	Plain    *plain.Request `json:"plain,omitempty"`
 	MovedOut bool           `json:"movedOut,omitempty"`
 }
@@ -112,7 +118,7 @@ type steps map[model.OwnerChangeStep]func(context.Context) error
 
 func (j *job) steps() steps {
 	switch {
-	case j.change.Kind == model.OpAdopt:
+	case j.change.Kind == model.OpAdopt && !j.change.Withdrawn:
 		return steps{
 			model.StepPrepare:      j.prepare,
 			model.StepPause:        j.pause,
@@ -121,14 +127,25 @@ func (j *job) steps() steps {
 			model.StepStopStandbys: j.stopStandby,
 			model.StepRevert:       j.revert,
 			model.StepResume:       j.resumeReverted,
+			model.StepConfirm:      j.confirm,
 		}
 	case j.change.Scope != "":
 		return steps{
 			model.StepCheck:         j.checkReturn,
+			model.StepShutDown:      j.prepareWithdrawal,
 			model.StepMoveOut:       j.moveOut,
 			model.StepStartPrimary:  j.startUnderPatroni,
 			model.StepStartStandbys: j.startUnderPatroni,
 			model.StepResume:        j.resumeReleased,
+			model.StepConfirm:       j.confirm,
+		}
+	case j.change.Withdrawn:
+		return steps{
+			model.StepShutDown:     j.prepareWithdrawal,
+			model.StepMoveOut:      j.moveOut,
+			model.StepStartPrimary: j.startWithdrawn,
+			model.StepResume:       j.resumeWithdrawn,
+			model.StepConfirm:      j.confirm,
 		}
 	default:
 		return steps{
@@ -137,6 +154,7 @@ func (j *job) steps() steps {
 			model.StepStartPrimary:  j.startPlain,
 			model.StepStartStandbys: j.startPlain,
 			model.StepResume:        j.startPlain,
+			model.StepConfirm:       j.confirm,
 		}
 	}
 }
@@ -191,8 +209,16 @@ func (j *job) withSessionIn(ctx context.Context, database string, do func(*pgx.C
 	return do(conn)
 }
 
-// await calls check until that succeeds. When ctx is done, it returns the last error.
+// await is like Await, but says what it has waited for.
 func await(ctx context.Context, what string, check func() error) error {
+	if err := Await(ctx, check); err != nil {
+		return model.Errorf(model.CodeUnavailable, "timed out waiting for %s: %w", what, err)
+	}
+	return nil
+}
+
+// Await calls check until that succeeds. When ctx is done, it returns the last error that was not due to that.
+func Await(ctx context.Context, check func() error) error {
 	var last error
 	for delay := 5 * time.Millisecond; ; delay = min(delay*5/4, 500*time.Millisecond) {
 		err := check()
@@ -203,7 +229,7 @@ func await(ctx context.Context, what string, check func() error) error {
 			last = err
 		}
 		if clock.Sleep(ctx, delay) != nil {
-			return model.Errorf(model.CodeUnavailable, "timed out waiting for %s: %w", what, last)
+			return last
 		}
 	}
 }

@@ -31,8 +31,13 @@ func (j *job) checkReturn(ctx context.Context) error {
 	if j.record.Patroni == nil {
 		return fmt.Errorf("the record of the adoption, %s, is missing; use --plain", j.RecordFile)
 	}
-	if err := j.checkRename(); err != nil {
-		return err
+	j.record.PGData = j.PGData
+	j.record.WALDir = j.WALDir
+	j.record.Before = &Before{Baseline: j.Baseline}
+	for _, m := range j.moves() {
+		if err := j.checkRename(m); err != nil {
+			return err
+		}
 	}
 	if err := systemctl(ctx, "cat", j.self.Unit); err != nil {
 		return err
@@ -54,32 +59,39 @@ func (j *job) checkReturn(ctx context.Context) error {
 			return err
 		}
 	}
-
-	j.record.PGData = j.PGData
 	return j.save()
 }
 
-// checkRename fails unless a rename can put the data at its former path. That replaces only an empty directory.
-func (j *job) checkRename() error {
-	if err := userfs.PinRealPath(j.self.DataDir, func(string) error { return nil }); err != nil {
+// moves returns the renames that put the data and its WAL at their former paths.
+func (j *job) moves() []plain.Move {
+	all := []plain.Move{{From: j.record.PGData, To: j.self.DataDir}}
+	if j.record.WALDir != "" && j.self.WALDir != "" {
+		all = append(all, plain.Move{From: j.record.WALDir, To: j.self.WALDir})
+	}
+	return all
+}
+
+// checkRename fails unless a rename can put a directory at its former path. That replaces only an empty one.
+func (j *job) checkRename(m plain.Move) error {
+	if err := userfs.PinRealPath(m.To, func(string) error { return nil }); err != nil {
 		return fmt.Errorf("%w; restore that directory, or use --plain", err)
 	}
 
-	entries, err := j.files().ReadDir(j.self.DataDir)
+	entries, err := j.files().ReadDir(m.To)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("as OS user %s: %w; move it away, or use --plain", j.User, err)
 	}
 	if len(entries) > 0 {
-		return fmt.Errorf("%s is in use again; move it away", j.self.DataDir)
+		return fmt.Errorf("%s is in use again; move it away", m.To)
 	}
 
-	from, fromErr := userfs.Own.Device(j.PGData)
-	to, toErr := j.files().Device(filepath.Dir(j.self.DataDir))
+	from, fromErr := userfs.Own.Device(m.From)
+	to, toErr := j.files().Device(filepath.Dir(m.To))
 	if err := errors.Join(fromErr, toErr); err != nil {
 		return err
 	}
 	if from != to {
-		return fmt.Errorf("%s is no longer on the file system of %s; use --plain", j.PGData, j.self.DataDir)
+		return fmt.Errorf("%s is no longer on the file system of %s; use --plain", m.From, m.To)
 	}
 	return nil
 }
@@ -93,24 +105,20 @@ func (j *job) moveOut(context.Context) error {
 		return fmt.Errorf("%s is missing", j.RecordFile)
 	}
 
-	if userfs.Own.Exists(j.record.PGData) {
-		if _, _, _, running := processes.Find(j.record.PGData); running {
-			return fmt.Errorf("PostgreSQL is still running in %s", j.record.PGData)
-		}
-		//nolint:forbidigo // only root can move it out, and userfs refuses to replace an empty directory
-		rename := func(to string) error { return syscall.Rename(j.record.PGData, to) }
-		if err := userfs.PinRealPath(j.self.DataDir, rename); err != nil {
-			return fmt.Errorf("rename %s to %s: %w", j.record.PGData, j.self.DataDir, err)
+	if _, _, _, running := processes.Find(j.record.PGData); running {
+		return fmt.Errorf("PostgreSQL is still running in %s", j.record.PGData)
+	}
+	for _, m := range j.moves() {
+		if err := j.moveBack(m); err != nil {
+			return err
 		}
 	}
-	sync := func(to string) error { return userfs.Own.SyncDirs(filepath.Dir(to)) }
-	if err := userfs.PinRealPath(j.self.DataDir, sync); err != nil {
-		return err
+	if len(j.moves()) > 1 {
+		if err := control.LinkWAL(j.files(), j.self.DataDir, j.self.WALDir); err != nil {
+			return err
+		}
 	}
 
-	if err := j.User.CheckOwns(j.self.DataDir); err != nil {
-		return err
-	}
 	if err := control.Disown(j.files(), j.self.DataDir); err != nil {
 		return err
 	}
@@ -124,6 +132,23 @@ func (j *job) moveOut(context.Context) error {
 	return j.save()
 }
 
+// moveBack also succeeds if the directory has never left its former path.
+func (j *job) moveBack(m plain.Move) error {
+	if userfs.Own.Exists(m.From) {
+		//nolint:forbidigo // only root can move it out, and userfs refuses to replace an empty directory
+		rename := func(to string) error { return syscall.Rename(m.From, to) }
+		if err := userfs.PinRealPath(m.To, rename); err != nil {
+			return fmt.Errorf("rename %s to %s: %w", m.From, m.To, err)
+		}
+	}
+
+	sync := func(to string) error { return userfs.Own.SyncDirs(filepath.Dir(to)) }
+	if err := userfs.PinRealPath(m.To, sync); err != nil {
+		return err
+	}
+	return j.User.CheckOwns(m.To)
+}
+
 // redirectDataLink keeps a backup tool archiving that has been given the link as the data directory.
 func (j *job) redirectDataLink() error {
 	if j.DataLink == "" || !userfs.Own.Exists(filepath.Dir(j.DataLink)) {
@@ -134,13 +159,26 @@ func (j *job) redirectDataLink() error {
 	return errors.Join(userfs.Own.Symlink(j.self.DataDir, j.DataLink), userfs.Own.SyncDirs(filepath.Dir(j.DataLink)))
 }
 
-// retireIncarnation keeps the logs and state files where no later instance of that name takes them for its own.
+// retireIncarnation keeps the logs and state files where no later instance of that name takes them for its own. It
+// removes the keys and passwords.
 func (j *job) retireIncarnation() error {
 	dir := filepath.Dir(j.record.PGData)
+	for _, pattern := range []string{"tls", "passfile", "repository*"} {
+		paths, _ := userfs.Own.Glob(filepath.Join(dir, pattern)) // the pattern is valid
+		for _, path := range paths {
+			if err := userfs.Own.RemoveAll(path); err != nil {
+				return err
+			}
+		}
+	}
+
 	if err := userfs.Own.Rename(dir, dir+control.ReleasedSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return userfs.Own.SyncDirs(filepath.Dir(dir))
+	if err := userfs.Own.SyncDirs(filepath.Dir(dir)); !errors.Is(err, fs.ErrNotExist) { // it may never have been opened
+		return err
+	}
+	return nil
 }
 
 func (j *job) restoreConfiguration() error {
@@ -153,7 +191,7 @@ func (j *job) restoreConfiguration() error {
 		}
 
 		switch {
-		case path == j.self.ConfigFile:
+		case path == j.self.ConfigFile && j.change.Scope != "":
 			text = append(slices.Clone(text), j.overrides()...)
 		case bytes.HasPrefix(current, text) && current != nil:
 			continue
@@ -280,16 +318,28 @@ func (j *job) resumeReleased(ctx context.Context) error {
 		return err
 	}
 
-	if j.isPrimary {
-		j.awaitStandbys(ctx)
-		if err := j.setPaused(ctx, false); err != nil {
-			return err
-		}
-		if err := j.withSession(ctx, func(conn *pgx.Conn) error { return j.dropRoles(ctx, conn) }); err != nil {
-			return err
-		}
+	var err error
+	switch {
+	case j.isPrimary:
+		err = j.resumeAsPrimary(ctx)
+	case j.change.PrimaryIsGone() && j.change.Withdrawn: // Patroni still knows which standby has all commits
+		err = j.setPaused(ctx, false)
+	case j.change.PrimaryIsGone() && j.checkPaused(ctx, false) != nil:
+		err = errors.New("the primary is gone, and Patroni does not know which standby has all commits; " +
+			"run patronictl failover with the one that has the most WAL, and then patronictl resume")
+	}
+	if err != nil {
+		return err
 	}
 	return await(ctx, "Patroni to resume", func() error { return j.checkPaused(ctx, false) })
+}
+
+func (j *job) resumeAsPrimary(ctx context.Context) error {
+	j.awaitStandbys(ctx)
+	if err := j.setPaused(ctx, false); err != nil {
+		return err
+	}
+	return j.withSession(ctx, func(conn *pgx.Conn) error { return j.dropRoles(ctx, conn) })
 }
 
 // awaitStandbys gives up after standbysTimeout, since only a resumed Patroni repairs a standby.
@@ -299,7 +349,7 @@ func (j *job) awaitStandbys(ctx context.Context) {
 
 	var direct []string
 	for _, m := range j.change.Members[1:] {
-		if j.Cluster.Spec.Tags[m.Instance].From == "" {
+		if j.Cluster.Spec.Tags[m.Instance].From == "" && !slices.Contains(j.change.Gone, m.Host) {
 			direct = append(direct, m.Name)
 		}
 	}
@@ -313,13 +363,17 @@ func (j *job) awaitStandbys(ctx context.Context) {
 // dropRoles drops pgctl's roles on a primary, and gives their objects to the superuser. One that has objects in a
 // database that admits no connection stays, without its login.
 func (j *job) dropRoles(ctx context.Context, conn *pgx.Conn) error {
+	if j.record.HadRoles && j.change.Withdrawn { // its standbys and its admins may log in with them
+		return nil
+	}
+
 	const sql = `select rolname, array(select datname from pg_database d
 			where datname = current_database() or d.oid in (select dbid from pg_shdepend where refobjid = r.oid))
 		from pg_roles r where rolname = any ($1) and not pg_is_in_recovery()`
 	rows, _ := conn.Query(ctx, sql, []string{config.ReplicationRole, config.RescueRole, config.AgentRole})
-	roles, err := pgx.CollectRows(rows, pgx.RowToStructByPos[ownRole])
+	own, err := pgx.CollectRows(rows, pgx.RowToStructByPos[ownRole])
 
-	for _, role := range roles {
+	for _, role := range own {
 		if j.dropRole(ctx, conn, role) != nil {
 			_, alterErr := conn.Exec(ctx, "alter role "+role.Name+" nologin password null")
 			err = errors.Join(err, alterErr)
@@ -355,6 +409,7 @@ func (j *job) checkPlain(ctx context.Context) error {
 		return err
 	}
 	j.record.Plain = j.Plain
+	j.record.Before = &Before{Baseline: j.Baseline}
 	return j.save()
 }
 
@@ -377,5 +432,10 @@ func (j *job) startPlain(ctx context.Context) error {
 	if err := j.moveOutPlain(ctx); err != nil {
 		return err
 	}
-	return plain.Start(ctx, *j.record.Plain)
+
+	err := plain.Start(ctx, *j.record.Plain)
+	if j.change.PrimaryIsGone() && model.CodeOf(err) == model.CodeUnavailable { // it has nobody to stream from
+		return nil
+	}
+	return err
 }

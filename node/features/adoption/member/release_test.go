@@ -70,14 +70,14 @@ func TestMoveOutRestoresPathAndConfiguration(t *testing.T) {
 
 func TestMoveOutReplacesOnlyAnEmptyDirectory(t *testing.T) {
 	j := checkedRelease(t, pgtest.TempDir(t))
-	must(t, j.checkRename())
+	must(t, j.checkRename(j.moves()[0]))
 	must(t, os.Mkdir(j.self.DataDir, 0o700))
 	pgtest.Chown(t, j.self.DataDir)
-	must(t, j.checkRename())
+	must(t, j.checkRename(j.moves()[0]))
 
 	other := j.self.DataDir + "/PG_VERSION"
 	must(t, os.WriteFile(other, []byte("15\n"), 0o600))
-	if j.checkRename() == nil {
+	if j.checkRename(j.moves()[0]) == nil {
 		t.Error("the check accepts a directory that is in use")
 	}
 	if _, err := runStep(j.Request, model.StepMoveOut); !errors.Is(err, fs.ErrExist) {

@@ -175,12 +175,7 @@ func (r Request) linkWAL() error {
 	if r.WAL.To == "" {
 		return nil
 	}
-
-	link := filepath.Join(r.pgdata(), "pg_wal")
-	if err := r.files().Symlink(r.WAL.To, link+".new"); err != nil && !errors.Is(err, fs.ErrExist) {
-		return err
-	}
-	return errors.Join(r.files().Rename(link+".new", link), r.files().SyncDirs(r.pgdata()))
+	return control.LinkWAL(r.files(), r.pgdata(), r.WAL.To)
 }
 
 func (r Request) writeFiles() error {

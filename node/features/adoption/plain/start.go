@@ -77,7 +77,7 @@ func (r Request) startProcess(ctx context.Context) error {
 
 // finish drops the unused slots, and returns an error unless the server is ready.
 func (r Request) finish(ctx context.Context) error {
-	conn, err := r.connect(ctx)
+	conn, err := r.Connect(ctx)
 	if err != nil {
 		return err
 	}
@@ -97,8 +97,9 @@ func (r Request) finish(ctx context.Context) error {
 	return err
 }
 
-// connect uses a WAL sender and template1 if it must: clients may have taken all connections, or dropped postgres.
-func (r Request) connect(ctx context.Context) (*pgx.Conn, error) {
+// Connect opens a superuser's session with the released server, or returns the error of pgx. It uses a WAL sender and
+// template1 if it must: clients may have taken all connections, or dropped postgres.
+func (r Request) Connect(ctx context.Context) (*pgx.Conn, error) {
 	cfg, err := pgx.ParseConfig("host=/ sslmode=disable dbname=postgres user=" + config.AgentRole)
 	if err != nil {
 		return nil, err

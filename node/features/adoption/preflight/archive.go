@@ -1,6 +1,7 @@
 package preflight
 
 import (
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -32,11 +33,22 @@ func (j *judgement) deriveArchive() {
 	case redact.Command(command) != command:
 		j.cannotKeep("archive_command may hold a secret and is not copied; move it into a script")
 	default:
+		j.checkVariables(command)
 		j.Cluster.Spec.ArchiveCommand = j.anchorPaths(command)
 	}
 	if primary.Server.Current["archive_mode"] == "always" {
 		j.warn("archive_mode is always, but only the primary will run archive_command")
 	}
+}
+
+// checkVariables refuses a command that expands a variable which only today's postmaster has.
+func (j *judgement) checkVariables(command string) {
+	os.Expand(command, func(name string) string {
+		if slices.Contains(j.primary().Environment, name) {
+			j.cannotKeep("archive_command uses $%s, which it will not have under pgctl; set that in a script", name)
+		}
+		return ""
+	})
 }
 
 // anchorPaths returns a command that archives to the same place after the data directory, in which it runs, has moved.

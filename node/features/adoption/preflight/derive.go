@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/features/adoption/outcome"
 	"github.com/pgctl/pgctl/postgres/foreign"
 )
 
@@ -22,8 +23,11 @@ const (
 // leaves them and their passwords alone.
 func (j *judgement) derive() {
 	j.Cluster.Spec.InitDB = j.primary().Server.InitDBOptions()
+	j.Cluster.Spec.RunAsPostgres = true
+	j.deriveWALDirectory()
 	j.deriveVirtualIPs()
 	j.deriveEndpoints()
+	j.deriveAPIAddresses()
 	j.deriveParameters()
 	j.keepSocketsPrivate()
 	j.deriveLogins()
@@ -44,6 +48,15 @@ func (j *judgement) common(setting string) string {
 		}
 	}
 	return value
+}
+
+// deriveWALDirectory declares one if all members have a WAL disk at one path. Otherwise the plan shows the loss.
+func (j *judgement) deriveWALDirectory() {
+	root := j.primary().Directory.WALRoot
+	differs := func(m *member) bool { return m.Directory.WALRoot != root || isWithin(root, m.Directory.WAL) }
+	if root != "" && !slices.ContainsFunc(j.members, differs) {
+		j.Cluster.Spec.WALDirectory = root
+	}
 }
 
 func (j *judgement) deriveVirtualIPs() {
@@ -83,10 +96,9 @@ func (j *judgement) deriveEndpoints() {
 				add(&spec.ListenAddresses, "%s", address)
 			}
 		}
-		for _, dir := range splitList(m.Server.Current["unix_socket_directories"]) {
+		for _, dir := range outcome.SplitList(m.Server.Current["unix_socket_directories"]) {
 			switch path := foreign.Resolve(m.Directory.Path, dir); {
-			case isWithin(path, m.Directory.Path):
-				j.warn("the Unix socket in %q will be gone; only those in directories outside the data are kept", dir)
+			case isWithin(path, m.Directory.Path): // which will be renamed
 			case slices.Contains(m.Server.UnusableDirs, dir): // root would create it for the server
 				j.warn("%s cannot create a Unix socket in %q, so that directory is left out", m, dir)
 			default:
@@ -96,6 +108,29 @@ func (j *judgement) deriveEndpoints() {
 	}
 	if slices.Contains(spec.ListenAddresses, "*") {
 		spec.ListenAddresses = []string{"*"}
+	}
+}
+
+// deriveAPIAddresses keeps those of the health checks, if they are not those of PostgreSQL.
+func (j *judgement) deriveAPIAddresses() {
+	spec := &j.Cluster.Spec
+	differs := func(m *member) bool {
+		return m.Patroni != nil && m.Appearance.Traits[outcome.APIListeners] != apiSockets(spec, m.host.Address)
+	}
+	if !slices.ContainsFunc(j.members, differs) {
+		return
+	}
+
+	for _, m := range j.members {
+		for _, address := range outcome.SplitList(m.Appearance.Traits[outcome.APIListeners]) {
+			switch address {
+			case m.host.Address:
+				address = model.HostAddress
+			case "::": // Patroni serves both families there
+				address = "*"
+			}
+			add(&spec.PatroniAddresses, "%s", address)
+		}
 	}
 }
 
@@ -135,16 +170,17 @@ func (j *judgement) consumerSlots() []slot {
 }
 
 func (j *judgement) deriveSlots() {
-	var permanent map[string]any
+	var dynamic dynamicConfig
 	if p := j.primary().Patroni; p != nil {
-		permanent = p.Config.Slots
+		dynamic = p.Config
 	}
 
 	slots := map[string]model.Slot{}
 	for _, s := range j.consumerSlots() {
-		if _, declared := permanent[s.Name]; declared {
+		mayBeOfMember := j.primary().Patroni != nil && !slices.Contains(dynamic.Ignored, ignoredSlot{s.Name})
+		if _, declared := dynamic.Slots[s.Name]; declared {
 			slots[s.Name] = s.Slot
-		} else if !s.Logical() && !s.Active && j.primary().Patroni != nil {
+		} else if !s.Logical() && !s.Active && mayBeOfMember {
 			j.cannotKeep("slot %s is inactive, and may belong to a member that is down; start that, or drop the slot", s.Name)
 		} else if !s.Logical() {
 			j.warn("slot %s stays, but survives a failover only if spec.patroni.slots declares it", s.Name)

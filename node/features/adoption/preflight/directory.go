@@ -1,6 +1,7 @@
 package preflight
 
 import (
+	"cmp"
 	"fmt"
 	"path/filepath"
 	"regexp"
@@ -39,8 +40,10 @@ func examineDirectory(path string, request jobRequest) (directory, error) {
 		OfPatroni:  files.Exists(filepath.Join(path, "patroni.dynamic.json")),
 		FrailLinks: frailLinks(files, path),
 	}
-	_, _ = fmt.Sscanf(string(version), "%d", &d.Major)       // 0 is refused
-	d.WAL, _ = files.Readlink(filepath.Join(path, "pg_wal")) // fails for a directory
+	_, _ = fmt.Sscanf(string(version), "%d", &d.Major) // 0 is refused
+	if wal := files.RealPath(filepath.Join(path, "pg_wal")); !isWithin(wal, path) {
+		d.WAL = wal
+	}
 
 	_, _, _, d.Running = request.User.Postmaster(path)
 	if d.Running { // Patroni's file is also in every backup of its cluster
@@ -94,17 +97,11 @@ func frailLinks(files userfs.Files, dir string) (frail []string) {
 
 // readMounts compares mounts rather than devices, because a rename cannot cross a bind mount either.
 func (d *directory) readMounts(pools map[string]string) error {
-	mounts, err := procfs.GetMounts()
-	d.Mounts = nil
+	points, err := mountPoints()
+	d.Mounts = slices.DeleteFunc(slices.Clone(points), func(point string) bool { return !isWithin(point, d.Path) })
 	d.Pools = nil
-
-	var points []string
-	for _, m := range mounts {
-		point := strings.ReplaceAll(m.MountPoint, `\040`, " ")
-		points = append(points, point)
-		if isWithin(point, d.Path) {
-			d.Mounts = append(d.Mounts, point)
-		}
+	if d.WAL != "" {
+		d.WALRoot = walRootFor(d.WAL, mountOf(d.WAL, points))
 	}
 
 	for name, path := range pools {
@@ -114,6 +111,26 @@ func (d *directory) readMounts(pools map[string]string) error {
 	}
 	slices.Sort(d.Pools)
 	return err
+}
+
+// walRootFor returns a model.ClusterSpec.WALDirectory on the mount of a WAL directory. Directly below a mount point,
+// further hosts can create it by themselves.
+func walRootFor(wal, mount string) string {
+	parent := cmp.Or(mount, filepath.Dir(wal))
+	for mount == "" && parent != "/" && !userfs.OnlyRootControls(parent) {
+		parent = filepath.Dir(parent)
+	}
+	return filepath.Join(parent, "pgctl-wal")
+}
+
+func mountPoints() (points []string, err error) {
+	mounts, err := procfs.GetMounts()
+	for _, m := range mounts {
+		if m.MountPoint != "/" {
+			points = append(points, strings.ReplaceAll(m.MountPoint, `\040`, " "))
+		}
+	}
+	return points, err
 }
 
 // mountOf returns the innermost mount point above path, or "" for the root.

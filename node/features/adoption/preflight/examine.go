@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/features/adoption/outcome"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/foreign"
 )
@@ -53,10 +54,41 @@ func examine(ctx context.Context, request jobRequest) (f facts, err error) {
 	}
 
 	if d.ready() && !d.OfPgctl && d.Major >= config.OldestMajor {
-		f.Server, err = examineServer(ctx, user, d.Path, p)
-		d.ConfigFile = f.Server.Current["config_file"]
+		err = f.examineRunning(ctx, user, p)
 	}
 	return f, err
+}
+
+func (f *facts) examineRunning(ctx context.Context, user foreign.User, p *foreign.Patroni) (err error) {
+	dir := f.Directory.Path
+	f.Server, err = examineServer(ctx, user, dir, p)
+	if err != nil {
+		return err
+	}
+	f.Directory.ConfigFile = f.Server.Current["config_file"]
+	pid, _, _, _ := user.Postmaster(dir)
+	f.Environment = ownVariables(pid)
+
+	conn, err := user.Connect(ctx, dir, p, "postgres")
+	if err != nil {
+		return err
+	}
+	defer conn.Close(ctx)
+
+	s := outcome.Server{Conn: conn, Files: user.Files(), API: p}
+	if p != nil {
+		for _, m := range f.Patroni.Cluster.Members {
+			s.MemberSlots = append(s.MemberSlots, model.Member{Name: m.Name}.Slot())
+		}
+	}
+	for _, c := range f.Companions {
+		if c.VirtualIP != "" {
+			s.VirtualIPs = append(s.VirtualIPs, c.VirtualIP)
+		}
+	}
+	f.Appearance, err = outcome.Record(ctx, s)
+	f.Appearance.Passwords = nil
+	return err
 }
 
 // locate returns the data directory, and its Patroni if it has one.
@@ -101,11 +133,6 @@ func examinePatroni(ctx context.Context, p *foreign.Patroni) (*patroniFacts, err
 		StuckWatchdog: hasStuckWatchdog(p.PID), Status: status,
 	}
 
-	for _, path := range healthChecks {
-		if p.Passes(ctx, "/"+path) {
-			f.Passed = append(f.Passed, path)
-		}
-	}
 	if _, err := p.Ctl(ctx, nil, "show-config", p.Scope); err != nil {
 		f.CtlError = err.Error()
 	}

@@ -107,25 +107,6 @@ func TestPlainServer(t *testing.T) {
 	}
 }
 
-func TestIsReachableByAll(t *testing.T) {
-	dir := pgtest.TempDir(t)
-	socket := filepath.Join(dir, "socket")
-	for _, c := range []struct {
-		mode         os.FileMode
-		exists, want bool
-	}{{0o755, false, false}, {0o755, true, true}, {0o711, true, true}, {0o750, true, false}} {
-		if c.exists {
-			write(t, socket, "")
-		}
-		if err := os.Chmod(dir, c.mode); err != nil {
-			t.Fatal(err)
-		}
-		if got := isReachableByAll(foreign.User{}.Files(), socket); got != c.want {
-			t.Errorf("%+v: got %t", c, got)
-		}
-	}
-}
-
 func TestRecoverBackupWithoutConfiguration(t *testing.T) {
 	s := pgtest.Start(t, pgtest.Options{Settings: []string{"max_connections=123"}})
 	s.SQL("create database shop")

@@ -5,6 +5,7 @@ import (
 	"strconv"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/features/adoption/outcome"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/foreign"
 	"github.com/pgctl/pgctl/postgres/source"
@@ -13,15 +14,19 @@ import (
 // facts is what a host has found out about one member. Settings and lines of pg_hba.conf may hold secrets.
 type facts struct {
 	Directory  directory
-	Server     server        // zero unless it is ready
-	Patroni    *patroniFacts // nil for a plain server
+	Server     server             // zero unless it is ready
+	Appearance outcome.Appearance // likewise; without the passwords
+	Patroni    *patroniFacts      // nil for a plain server
 	Unit       unit
 	Companions []companion
 	Strangers  []string // those of companionPrograms that other OS users run, and that were ignored
+	// Environment has the names of the variables that the team has given to the postmaster.
+	Environment []string
 
 	// The daemon adds these.
 	Barred    []string // paths that it needs, and that its sandbox hides or keeps read-only
 	SocketDir string   // its own
+	DataDir   string   // its own
 }
 
 // A member is a server of the cluster on its pgctl host.
@@ -45,6 +50,7 @@ type directory struct {
 	Major      int
 	ConfigFile string // empty if none was found
 	WAL        string // where pg_wal leads, or "" if that is no link
+	WALRoot    string // where pgctl could keep that, on the same mount
 
 	Running    bool
 	Standby    bool // it has standby.signal
@@ -67,13 +73,11 @@ type server struct {
 	SystemID       string
 	Timeline       model.Timeline    // 0 for a standby that does not stream
 	Current        map[string]string // the values of currentSettings, in their base units
-	Defaults       map[string]string // what each parameter is if no file sets it, by lower-case name
 	PublicSocket   bool              // the directory of one of its sockets is open to every OS user
-	ArchiveWorks   bool
-	Addresses      []string // listen_addresses, as IP addresses or "*"
-	UnusableDirs   []string // those of unix_socket_directories in which its OS user can create no socket
-	PendingRestart []string // parameters
-	BadLines       []string // of the configuration files
+	Addresses      []string          // listen_addresses, as IP addresses or "*"
+	UnusableDirs   []string          // those of unix_socket_directories in which its OS user can create no socket
+	PendingRestart []string          // parameters
+	BadLines       []string          // of the configuration files
 	ArchiveFails   bool
 	Senders        []sender
 	Slots          []slot
@@ -118,7 +122,6 @@ type patroniFacts struct {
 	StuckWatchdog    bool   // it has armed one that cannot be disabled
 	CtlError         string // why patronictl does not work
 
-	Passed  []string // those of healthChecks that respond with 200
 	Status  foreign.Status
 	Cluster clusterDocument
 	Config  dynamicConfig
@@ -155,9 +158,15 @@ type dynamicConfig struct {
 	SyncNodes  scalar         `json:"synchronous_node_count"`
 	MaximumLag scalar         `json:"maximum_lag_on_failover"`
 	Slots      map[string]any `json:"slots"`
+	Ignored    []ignoredSlot  `json:"ignore_slots"`
 	PostgreSQL struct {
 		Callbacks map[string]any `json:"callbacks"`
 	} `json:"postgresql"`
+}
+
+// An ignoredSlot is one that Patroni neither creates nor drops.
+type ignoredSlot struct {
+	Name string `json:"name"`
 }
 
 // A scalar is a JSON value as text. Patroni takes true as well as "on", and 2 as well as "2".

@@ -13,6 +13,7 @@ import (
 	"github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/placement"
+	"github.com/pgctl/pgctl/node/features/adoption/outcome"
 )
 
 // A judgement turns the facts about the members into a Result. It is pure.
@@ -88,10 +89,10 @@ func (j *judgement) sortMembers() {
 
 func (j *judgement) owner() model.FormerOwner {
 	primary := &j.primary().Server
-	o := model.FormerOwner{SystemID: primary.SystemID, Timeline: primary.Timeline, Archived: primary.ArchiveWorks}
+	o := model.FormerOwner{SystemID: primary.SystemID, Timeline: primary.Timeline}
 	for _, m := range j.members {
 		d := &m.Directory
-		out := model.Member{Host: m.host.Name, DataDir: d.Path, ConfigFile: d.ConfigFile, Unit: m.Unit.Name}
+		out := model.Member{Host: m.host.Name, DataDir: d.Path, WALDir: d.WAL, ConfigFile: d.ConfigFile, Unit: m.Unit.Name}
 		if m.Patroni != nil {
 			o.Scope = m.Patroni.Scope
 			out.Name = m.Patroni.Name
@@ -152,10 +153,25 @@ func (j *judgement) settleManifest() {
 
 	c := documents[0].Cluster
 	j.checkManifest(&c)
+	j.listEdits(text, &c)
 	if c.Spec.LDAPSecret != j.Cluster.Spec.LDAPSecret {
 		j.Secrets = nil
 	}
 	j.Cluster = c
+}
+
+// listEdits notes how a cluster differs from the derived manifest, as in its durability or tags.
+func (j *judgement) listEdits(derived []byte, edited *model.Cluster) {
+	documents, err := manifest.Parse("manifest", derived, manifest.Options{})
+	if err != nil { // which is why it was edited
+		return
+	}
+
+	for _, c := range manifest.Diff(&documents[0].Cluster, edited, nil) {
+		if strings.HasPrefix(c.Path, "spec.pgctl.") {
+			j.edits = append(j.edits, outcome.Difference{Subject: c.Path, Before: c.Old, After: c.New})
+		}
+	}
 }
 
 // checkManifest compares a cluster with what the data and the hosts dictate.
@@ -171,15 +187,15 @@ func (j *judgement) checkManifest(c *model.Cluster) {
 	if size, known := derived.Spec.InitDB["wal-segsize"]; known && !fitsSegments(c.Spec.InitDB["wal-segsize"], size) {
 		j.refuse("spec.patroni.initdb must have wal-segsize %s, like the data", size)
 	}
-	if s := &c.Spec; s.Clone.Cluster != "" || s.Standby.Enabled() || s.Import.Enabled() || s.WALVolume.Pool != "" {
-		j.refuse("the manifest of an adoption cannot declare a clone, a standby cluster, an import or a WAL volume")
+	if s := &c.Spec; s.Clone.Cluster != "" || s.Standby.Enabled() || s.Import.Enabled() {
+		j.refuse("the manifest of an adoption cannot declare a clone, a standby cluster or an import")
 	}
 	if c.Spec.Pool != derived.Spec.Pool && !j.fitsPool(c.Spec.Pool) {
 		j.refuse("the manifest's storage pool is not on the mount of every data directory")
 	}
 	if users := slices.Sorted(maps.Keys(c.Spec.Users)); len(users) > 0 {
-		j.warn("the roles in spec.users get new passwords, which locks their clients out; to keep them, remove %s",
-			strings.Join(users, ", "))
+		j.warn("the roles in spec.users get new passwords, which locks their clients out, and exactly the declared "+
+			"attributes; to keep them as they are, remove %s", strings.Join(users, ", "))
 	}
 
 	for _, m := range j.members {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/features/adoption/outcome"
 	"github.com/pgctl/pgctl/postgres/foreign"
 	"github.com/pgctl/pgctl/postgres/source"
 )
@@ -36,12 +37,19 @@ func healthyMember(n int, role string) *member {
 		},
 		SystemID: "7", Timeline: 3, Addresses: []string{m.host.Address, "127.0.0.1"}, HBA: []string{"local all all peer"},
 		PublicSocket: true,
-		Defaults:     map[string]string{"log_lock_waits": "off", "restart_after_crash": "on", "max_connections": "100"},
 		Current: map[string]string{
 			"port": "5432", "unix_socket_directories": "/var/run/postgresql/", "archive_mode": "on",
 			"archive_command": "push %p", "data_checksums": "on", "fsync": "on", "full_page_writes": "on",
 			"ssl": "on", "ssl_cert_file": "/etc/a.crt", "ssl_key_file": "/etc/a.key",
 			"max_wal_senders": "10", "max_replication_slots": "10", "max_slot_wal_keep_size": "-1",
+		},
+	}
+	m.Appearance = outcome.Appearance{
+		Settings: m.Server.Settings,
+		Defaults: map[string]string{"log_lock_waits": "off", "restart_after_crash": "on", "max_connections": "100"},
+		Traits: map[string]string{
+			outcome.APIListeners: m.host.Address, outcome.Listeners: m.host.Address + ",127.0.0.1",
+			outcome.Certificate: "SHA-256 01", outcome.Extensions: "plpgsql", outcome.SocketAccess: outcome.EveryUser,
 		},
 	}
 	return m
@@ -107,28 +115,32 @@ func TestRefusals(t *testing.T) {
 		"already paused":    func(_, s *member) { s.Patroni.Status.Paused = true },
 		"Citus":             func(p, _ *member) { p.Patroni.Citus = true },
 		"standby cluster":   func(p, _ *member) { p.Patroni.Cluster.Members[0].Role = "standby_leader" },
-		"PostgreSQL 14":     func(p, _ *member) { p.Directory.Major = 14 },
-		"no installation":   func(_, s *member) { s.host.Postgres = nil },
-		"watchdog":          func(p, _ *member) { p.Patroni.StuckWatchdog = true },
-		"cannot be paused":  func(p, _ *member) { p.Patroni.CtlError = "not found" },
-		"KillMode=mixed":    func(_, s *member) { s.Unit.KillMode = "mixed" },
-		"systemd service":   func(_, s *member) { s.Unit = unit{} },
-		"mount point":       func(_, s *member) { s.Directory.Mounts = []string{"/srv/main"} },
-		"survive a rename":  func(_, s *member) { s.Directory.FrailLinks = []string{"/srv/main/pg_wal"} },
-		"no storage pool":   func(_, s *member) { s.host.EnforcingPools = []string{model.DefaultPool} },
-		"belongs to pgctl":  func(p, _ *member) { p.Directory.OfPgctl = true },
-		"port 8008":         func(_, s *member) { s.taken = map[int]string{8008: "other"} },
-		"differ in port":    func(_, s *member) { s.Server.Current["port"] = "5433" },
-		"several members":   func(p, s *member) { s.host = p.host },
-		"witness":           func(_, s *member) { s.host.Witness = true },
-		"role pgctl":        func(p, _ *member) { p.Server.HasRole = true },
-		"ssl_key_file is":   func(p, _ *member) { p.Server.Current["ssl_key_file"] = "server.key" },
-		"into a script":     func(p, _ *member) { p.Server.Current["archive_command"] = "SECRET_KEY=sesame push %p" },
-		"app.jwt_secret":    func(p, _ *member) { p.Server.Settings["app.jwt_secret"] = "sesame" },
-		"RADIUS":            func(p, _ *member) { p.Server.HBA = []string{"host all all all radius radiussecrets=sesame"} },
-		"cannot use /home":  func(_, s *member) { s.Barred = []string{"/home/postgres"} },
-		"home directory":    func(_, s *member) { s.Server.Tablespaces = []string{"/home/postgres/fast"} },
-		"use $PGDATA":       func(p, s *member) { archiveWith("cp /srv/main/%p /wal")(p, s) },
+		"uses $BUCKET": func(p, s *member) {
+			archiveWith("push %p ${BUCKET}")(p, s)
+			p.Environment = []string{"BUCKET"}
+		},
+		"PostgreSQL 14":    func(p, _ *member) { p.Directory.Major = 14 },
+		"no installation":  func(_, s *member) { s.host.Postgres = nil },
+		"watchdog":         func(p, _ *member) { p.Patroni.StuckWatchdog = true },
+		"cannot be paused": func(p, _ *member) { p.Patroni.CtlError = "not found" },
+		"KillMode=mixed":   func(_, s *member) { s.Unit.KillMode = "mixed" },
+		"systemd service":  func(_, s *member) { s.Unit = unit{} },
+		"mount point":      func(_, s *member) { s.Directory.Mounts = []string{"/srv/main"} },
+		"survive a rename": func(_, s *member) { s.Directory.FrailLinks = []string{"/srv/main/pg_wal"} },
+		"no storage pool":  func(_, s *member) { s.host.EnforcingPools = []string{model.DefaultPool} },
+		"belongs to pgctl": func(p, _ *member) { p.Directory.OfPgctl = true },
+		"port 8008":        func(_, s *member) { s.taken = map[int]string{8008: "other"} },
+		"differ in port":   func(_, s *member) { s.Server.Current["port"] = "5433" },
+		"several members":  func(p, s *member) { s.host = p.host },
+		"witness":          func(_, s *member) { s.host.Witness = true },
+		"role pgctl":       func(p, _ *member) { p.Server.HasRole = true },
+		"ssl_key_file is":  func(p, _ *member) { p.Server.Current["ssl_key_file"] = "server.key" },
+		"into a script":    func(p, _ *member) { p.Server.Current["archive_command"] = "SECRET_KEY=sesame push %p" },
+		"app.jwt_secret":   func(p, _ *member) { p.Server.Settings["app.jwt_secret"] = "sesame" },
+		"RADIUS":           func(p, _ *member) { p.Server.HBA = []string{"host all all all radius radiussecrets=sesame"} },
+		"cannot use /home": func(_, s *member) { s.Barred = []string{"/home/postgres"} },
+		"home directory":   func(_, s *member) { s.Server.Tablespaces = []string{"/home/postgres/fast"} },
+		"use $PGDATA":      func(p, s *member) { archiveWith("cp /srv/main/%p /wal")(p, s) },
 		"make it absolute": func(p, s *member) {
 			archiveWith("cp %p ../wal")(p, s)
 			s.Directory.Path = "/data/main"
@@ -146,11 +158,6 @@ func TestRefusals(t *testing.T) {
 func TestWarnings(t *testing.T) {
 	expect(t, func(p api.AdoptionPlan) []string { return p.Warnings }, map[string]change{
 		"lease mode":     func(p, _ *member) { p.Patroni.Config.SyncMode = "" },
-		"callbacks":      func(_, s *member) { s.Patroni.Callbacks = true },
-		"check-ssl":      func(_, s *member) { s.Patroni.API.TLS = true },
-		"confd on db-1":  func(_, s *member) { s.Companions = []companion{{Program: "confd", Unit: "confd.service"}} },
-		"stays in /wal":  func(_, s *member) { s.Directory.WAL = "/wal" },
-		"pg_hba.conf":    func(_, s *member) { s.Server.HBA = nil },
 		"is not adopted": func(_, s *member) { s.Server.Senders = []sender{{Name: "reports"}} },
 	})
 }
@@ -194,9 +201,12 @@ func TestDerivedCluster(t *testing.T) {
 			"work_mem": "8MB", "max_wal_senders": "10", "max_replication_slots": "10", "max_slot_wal_keep_size": "-1",
 			"log_lock_waits": "off",
 		},
-		InitDB:     map[string]string{"wal-segsize": "64"},
-		HBA:        []string{ldapRule, "host all all all pam pamservice=postgresql"},
-		Ident:      []string{"ops root postgres"},
+		InitDB:           map[string]string{"wal-segsize": "64"},
+		HBA:              []string{ldapRule, "host all all all pam pamservice=postgresql"},
+		Ident:            []string{"ops root postgres"},
+		PatroniAddresses: []string{model.HostAddress},
+		RunAsPostgres:    true,
+
 		LDAPSecret: "shop-ldap-bind",
 		HostTLS:    model.HostTLS{Cert: "/etc/a.crt", Key: "/etc/a.key"},
 		Durability: model.Durability{Mode: model.Quorum, SyncNodes: 1, Strict: true},
@@ -212,6 +222,20 @@ func TestDerivedCluster(t *testing.T) {
 	}
 	if units := fmt.Sprint(got.Plan.Owner.Members[0].OtherUnits); units != "[postgresql@15-main.service vip.service]" {
 		t.Errorf("other units of the primary = %s", units)
+	}
+}
+
+func TestWALStaysOnItsDisk(t *testing.T) {
+	for wal, want := range map[string]string{"/wal/15/main": "/wal/pgctl-wal", "/wal": ""} {
+		got := judgeAfter(func(p, s *member) {
+			for _, m := range []*member{p, s} {
+				m.Directory.WAL = wal
+				m.Directory.WALRoot = walRootFor(wal, "/wal")
+			}
+		}, "")
+		if got.Cluster.Spec.WALDirectory != want || !strings.Contains(changesOf(t, got), "WAL directory: "+wal+" -> ") {
+			t.Errorf("with %s, got %q and\n%s", wal, got.Cluster.Spec.WALDirectory, changesOf(t, got))
+		}
 	}
 }
 
@@ -264,22 +288,43 @@ func TestChanges(t *testing.T) {
 		p.Server.Settings["wal_keep_size"] = "2GB"
 		s.Server.Settings["work_mem"] = "1GB"
 		s.Server.Settings["restore_command"] = "SECRET_KEY=sesame fetch %f %p"
-		s.Patroni.Passed = []string{"replica", "sync", "metrics"}
+		s.Server.HBA = []string{ldapRule + " ldapbindpasswd=sesame"}
+		s.Patroni.Callbacks = true
+		s.Patroni.API.TLS = true
+		s.Companions = []companion{{Program: "confd", Unit: "confd.service"}}
+		s.Directory.WAL = "/wal/main"
+		s.Environment = []string{"WALG_S3_PREFIX"}
+		p.Server.Settings["log_destination"] = "csvlog"
+		for _, path := range []string{"replica", "sync", "metrics"} {
+			s.Appearance.Traits[outcome.HealthCheck(path)] = outcome.Passes
+		}
 	}, ""))
 
 	for text, want := range map[string]bool{
-		"password_encryption: md5 -> scram-sha-256 on [db-2]":         true,
-		"wal_keep_size: 2GB -> 128MB on [db-2]":                       true,
-		"work_mem: 1GB -> 8MB on [db-1]":                              true,
-		"restart_after_crash: on -> off on [db-2 db-1]":               true,
-		"health check /metrics: passes -> fails on [db-1]":            true,
-		"addresses of the health checks: 0.0.0.0 -> 10.0.0.1,127.0.0": true,
-		"restore_command":  true,
-		"sesame":           false,
-		"log_lock_waits":   false,
-		"listen_addresses": false,
-		"/replica":         false,
-		"check /sync":      false, // the only standby must acknowledge every commit
+		"password_encryption: md5 -> scram-sha-256 on [db-2]":                true,
+		"wal_keep_size: 2GB -> 128MB on [db-2]":                              true,
+		"work_mem: 1GB -> 8MB on [db-1]":                                     true,
+		"restart_after_crash: on -> off on [db-2 db-1]":                      true,
+		"health check /metrics: passes -> fails on [db-1]":                   true,
+		"pg_hba.conf: host all all all ldap -> local all all peer on [db-1]": true,
+		"plpgsql -> file_fdw,":                                               true,
+		"service confd.service: running -> stopped":                          true,
+		"/wal/main -> (the same until":                                       true,
+
+		"servers that pass /metrics: db-1 -> none": true,
+		"servers that pass /replica":               false,
+		"callbacks":                                true,
+		"check-ssl":                                true,
+		"WALG_S3_PREFIX":                           true,
+		"addresses of":                             false,
+		"certificate:":                             false,
+		"who can reach":                            false,
+		"restore_command":                          true,
+		"sesame":                                   false,
+		"log_lock_waits":                           false,
+		"listen_addresses":                         false,
+		"check /replica":                           false,
+		"check /sync":                              false, // the only standby must acknowledge every commit
 	} {
 		if strings.Contains(got, text) != want {
 			t.Errorf("%q is there: %t, in\n%s", text, !want, got)
@@ -298,6 +343,16 @@ func TestEditedManifest(t *testing.T) {
 	got = judgeAfter(unchanged, derived+"  users: {app: []}\n")
 	if warnings := fmt.Sprint(got.Plan.Warnings); !strings.Contains(warnings, "new passwords") {
 		t.Errorf("warnings about a declared role: %s", warnings)
+	}
+
+	hasRole := func(p, _ *member) { p.Appearance.Traits[outcome.Role("app")] = "CREATEDB" }
+	asynchronous := strings.NewReplacer("mode: quorum", "mode: lease", "      syncNodes: 1\n", "")
+	edited := asynchronous.Replace(derived) + "  users: {app: [superuser]}\n"
+	changes := changesOf(t, judgeAfter(hasRole, edited))
+	for _, want := range []string{"role app: CREATEDB -> LOGIN,SUPERUSER", "durability.mode: quorum -> lease"} {
+		if !strings.Contains(changes, want) {
+			t.Errorf("%q is not in\n%s", want, changes)
+		}
 	}
 
 	for from, to := range map[string]string{"shop": "other", `"15"`: `"16"`, "Instances: 2": "Instances: 3", "spec": "["} {

@@ -33,12 +33,6 @@ func (j *judgement) deriveLogins() {
 	for _, line := range slices.DeleteFunc(slices.Clone(primary.HBA), isOwnRule) {
 		spec.HBA = append(spec.HBA, j.deriveRule(line))
 	}
-
-	for _, m := range j.members[1:] {
-		if !slices.Equal(m.Server.HBA, primary.HBA) || !slices.Equal(m.Server.Ident, primary.Ident) {
-			j.warn("%s has another pg_hba.conf or pg_ident.conf than the primary, and gets the primary's", m)
-		}
-	}
 }
 
 // deriveRule returns a line of pg_hba.conf without its secrets.

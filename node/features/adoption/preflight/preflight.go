@@ -1,5 +1,6 @@
 // Package preflight is the dry run of an adoption. The host of each member gathers facts in a child job, which acts as
-// the host's postgres_user. A server judges them and derives the cluster. Only [Examiner.Recover] changes anything.
+// the host's postgres_user. A server judges them and derives the cluster, which the hosts then rehearse. Only
+// [Examiner.Recover] changes a member.
 package preflight
 
 import (
@@ -16,6 +17,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/feature"
+	"github.com/pgctl/pgctl/node/features/adoption/outcome"
 	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/service"
@@ -29,6 +31,7 @@ const (
 	methodExamine    = "preflight-member"
 	methodHasAddress = "preflight-address"
 	methodRecover    = "preflight-recover"
+	methodRehearse   = "preflight-rehearse"
 
 	examineTimeout = 2 * time.Minute
 	addressTimeout = 5 * time.Second
@@ -42,7 +45,8 @@ type Result struct {
 	// NeedsRecovery means that the directory can be examined only after [Examiner.Recover].
 	NeedsRecovery bool
 
-	examined []*member // in the order of Plan.Owner.Members
+	examined []*member            // in the order of Plan.Owner.Members
+	edits    []outcome.Difference // of the manifest, which the members' appearance does not show
 }
 
 // A Examiner plans adoptions, and examines this host for those of the servers.
@@ -60,6 +64,7 @@ func (s *Examiner) Methods() map[string]peer.Method {
 		methodExamine:    peer.Handle(peer.ServersOnly, s.examineHere),
 		methodHasAddress: peer.Handle(peer.ServersOnly, hasAddress),
 		methodRecover:    peer.Handle(peer.ServersOnly, s.recoverHere),
+		methodRehearse:   peer.Handle(peer.ServersOnly, s.rehearseHere),
 	}
 }
 
@@ -246,6 +251,7 @@ func (s *Examiner) examineHere(ctx context.Context, _ string, t target) (f facts
 	}
 
 	f.SocketDir = c.SocketDir
-	err = f.rehearse(request)
+	f.DataDir = c.DataDir
+	err = f.tryPaths(request)
 	return f, err
 }

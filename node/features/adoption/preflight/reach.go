@@ -1,33 +1,13 @@
 package preflight
 
 import (
-	"io/fs"
 	"net/netip"
-	"path/filepath"
 	"slices"
 
 	"github.com/pgctl/pgctl/postgres/hba"
-	"github.com/pgctl/pgctl/system/userfs"
 )
 
 // A line of pg_hba.conf admits only those who can reach the server in its way. This file keeps them the same.
-
-// isReachableByAll reports whether a file exists, and every OS user can enter the directories above it.
-func isReachableByAll(files userfs.Files, path string) bool {
-	const othersMayEnter fs.FileMode = 0o001
-	path = files.RealPath(path)
-	if !files.Exists(path) { // such as a socket in the private /tmp of a unit
-		return false
-	}
-
-	for path != "/" {
-		path = filepath.Dir(path)
-		if info, err := files.Stat(path); err != nil || info.Mode()&othersMayEnter == 0 {
-			return false
-		}
-	}
-	return true
-}
 
 // keepSocketsPrivate lets the socket itself keep others out where its directory did, since pgctl's is public.
 func (j *judgement) keepSocketsPrivate() {

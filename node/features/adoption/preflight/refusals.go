@@ -1,6 +1,7 @@
 package preflight
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -149,7 +150,8 @@ func (j *judgement) checkServers() {
 	for _, m := range j.members {
 		s := &m.Server
 		if len(s.PendingRestart) > 0 || (m.Patroni != nil && m.Patroni.Status.PendingRestart) {
-			j.refuse("%s has a pending restart; restart it first, so that the adoption changes no parameter", m)
+			j.refuse("%s has a pending restart for %s; restart it first, so that the adoption changes no parameter",
+				m, cmp.Or(strings.Join(s.PendingRestart, ", "), "a parameter of Patroni"))
 		} else if len(s.BadLines) > 0 {
 			j.refuse("%s has lines that are invalid or need a restart: %s", m, strings.Join(s.BadLines, ", "))
 		}

@@ -5,10 +5,10 @@ import (
 	"errors"
 	"net"
 	"path/filepath"
-	"strings"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/pgctl/pgctl/node/features/adoption/outcome"
 	"github.com/pgctl/pgctl/postgres/foreign"
 	"github.com/pgctl/pgctl/postgres/hba"
 	"github.com/pgctl/pgctl/postgres/source"
@@ -36,7 +36,6 @@ const stateSQL = `with wal as (select
 	(select json_object_agg(name, setting) from pg_settings where name = any($1)),
 	array(select name from pg_settings where pending_restart and not ` + unaffectedSQL + `),
 	(select coalesce(last_failed_time > coalesce(last_archived_time, '-infinity'), false) from pg_stat_archiver),
-	(select coalesce(last_archived_time > coalesce(last_failed_time, '-infinity'), false) from pg_stat_archiver),
 	(select json_agg(json_build_object('Name', r.application_name, 'Sync', sync_state in ('sync', 'quorum'),
 			'FlushLag', lsn - flush_lsn, 'ReplayLag', lsn - replay_lsn))
 		from wal, pg_stat_replication r join pg_stat_activity a using (pid)
@@ -44,15 +43,6 @@ const stateSQL = `with wal as (select
 	(select json_agg(json_build_object('Name', slot_name, 'database', database, 'plugin', plugin, 'Active', active,
 			'Retained', lsn - restart_lsn) order by slot_name)
 		from wal, pg_replication_slots where not temporary)`
-
-// defaultsSQL returns server.Defaults. The session's own value counts only if nothing has set it. It is then the better
-// source, since the server derives some defaults. archive_command shows a text of its own while archive_mode is off.
-const defaultsSQL = `select json_object_agg(lower(name), case
-		when source in ('default', 'override', 'environment variable') and name <> 'archive_command'
-			then current_setting(name)
-		when boot_val ~ '^[1-9]' and unit ~* '^[a-z]' then boot_val || unit
-		else coalesce(boot_val, '') end)
-	from pg_settings`
 
 // badLinesSQL finds what has been edited and cannot be loaded. It omits the messages, which may quote secrets.
 const badLinesSQL = `select array(
@@ -75,15 +65,11 @@ func examineServer(ctx context.Context, user foreign.User, dir string, p *foreig
 	defer func() { err = errors.Join(err, conn.Close(ctx)) }()
 
 	err = conn.QueryRow(ctx, stateSQL, currentSettings).
-		Scan(&s.SystemID, &s.Timeline, &s.Current, &s.PendingRestart, &s.ArchiveFails, &s.ArchiveWorks, &s.Senders,
-			&s.Slots)
+		Scan(&s.SystemID, &s.Timeline, &s.Current, &s.PendingRestart, &s.ArchiveFails, &s.Senders, &s.Slots)
 	if err != nil {
 		return s, err
 	}
 	if err := conn.QueryRow(ctx, badLinesSQL).Scan(&s.BadLines); err != nil {
-		return s, err
-	}
-	if err := conn.QueryRow(ctx, defaultsSQL).Scan(&s.Defaults); err != nil {
 		return s, err
 	}
 	s.Addresses = resolveAddresses(ctx, s.Current["listen_addresses"])
@@ -99,19 +85,19 @@ func examineServer(ctx context.Context, user foreign.User, dir string, p *foreig
 }
 
 func (s *server) examineSockets(user foreign.User, dataDir string) {
-	for _, name := range splitList(s.Current["unix_socket_directories"]) {
+	for _, name := range outcome.SplitList(s.Current["unix_socket_directories"]) {
 		dir := foreign.Resolve(dataDir, name)
 		if user.Files().MayCreateIn(dir) != nil {
 			s.UnusableDirs = append(s.UnusableDirs, name)
 		}
-		if isReachableByAll(user.Files(), filepath.Join(dir, ".s.PGSQL."+s.Current["port"])) {
+		if outcome.IsReachableByAll(user.Files(), filepath.Join(dir, ".s.PGSQL."+s.Current["port"])) {
 			s.PublicSocket = true
 		}
 	}
 }
 
 func resolveAddresses(ctx context.Context, list string) (addresses []string) {
-	for _, name := range splitList(list) {
+	for _, name := range outcome.SplitList(list) {
 		if name == "*" {
 			return []string{"*"}
 		}
@@ -119,14 +105,4 @@ func resolveAddresses(ctx context.Context, list string) (addresses []string) {
 		addresses = append(addresses, resolved...)
 	}
 	return addresses
-}
-
-// splitList returns the items of a parameter such as listen_addresses.
-func splitList(list string) (items []string) {
-	for item := range strings.SplitSeq(list, ",") {
-		if item := strings.Trim(item, "\t \""); item != "" {
-			items = append(items, item)
-		}
-	}
-	return items
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 
+	"github.com/pgctl/pgctl/internal/lazyregexp"
 	"github.com/pgctl/pgctl/postgres/foreign"
 	"github.com/pgctl/pgctl/system/userfs"
 )
@@ -57,6 +58,20 @@ func hasStuckWatchdog(pid int) bool {
 		}
 	}
 	return false
+}
+
+// usualVariable matches what systemd, a shell, Python or pg_ctl puts into an environment.
+var usualVariable = lazyregexp.New(`^(_|HOME|LOGNAME|MAIL|(OLD)?PWD|PATH|SHELL|SHLVL|TERM|USER|LANG.*|LC_.*|PYTHON.*|` +
+	`INVOCATION_ID|JOURNAL_STREAM|NOTIFY_SOCKET|(SYSTEMD|MEMORY_PRESSURE|XDG|PG)_.*|PG(DATA|LOCALEDIR|SYSCONFDIR))$`)
+
+// ownVariables returns the names of the other variables of a process.
+func ownVariables(pid int) (names []string) {
+	for variable := range strings.SplitSeq(readText(fmt.Sprintf("/proc/%d/environ", pid)), "\x00") {
+		if name, _, isVariable := strings.Cut(variable, "="); isVariable && !usualVariable.MatchString(name) {
+			names = append(names, name)
+		}
+	}
+	return names
 }
 
 var companionPrograms = []string{"vip-manager", "confd"}

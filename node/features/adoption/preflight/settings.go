@@ -2,24 +2,13 @@ package preflight
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
 
-	"github.com/pgctl/pgctl/internal/redact"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
 )
-
-// value returns what the configuration gives a parameter, and whether the server has that parameter.
-func (s *server) value(name string) (value string, known bool) {
-	if value, isSet := s.Settings[name]; isSet {
-		return value, true
-	}
-	value, known = s.Defaults[name]
-	return value, known
-}
 
 func (j *judgement) deriveParameters() {
 	kept, _, secret := j.primary().Server.Parameters()
@@ -34,9 +23,8 @@ func (j *judgement) deriveParameters() {
 
 // keepDefaults declares PostgreSQL's defaults where pgctl only prefers another value.
 func (j *judgement) keepDefaults() {
-	primary := &j.primary().Server
 	for _, name := range config.Preferences() {
-		value, known := primary.value(name)
+		value, known := j.primary().Appearance.Setting(name)
 		if known && !config.Forbidden(name, value) && !isUsual(name, value) {
 			j.Cluster.Spec.Parameters[name] = value
 		}
@@ -76,7 +64,7 @@ const (
 )
 
 // predictSettings returns the parameters that the files of an open instance of c will set.
-func predictSettings(c *model.Cluster, m *member, instance string) (map[string]string, error) {
+func predictSettings(c *model.Cluster, m *member, instance string, hasLogicalSlots bool) (map[string]string, error) {
 	spec := &c.Spec
 	s := config.Settings{
 		Major:      spec.Version,
@@ -87,6 +75,7 @@ func predictSettings(c *model.Cluster, m *member, instance string) (map[string]s
 		Open:       true,
 		Standby:    m.Server.InRecovery,
 		Archive:    spec.ArchiveMode(),
+		Statements: true,
 
 		SlotWALKeep:    chosenByPgctl,
 		ArchiveCommand: spec.ArchiveCommand,
@@ -95,6 +84,8 @@ func predictSettings(c *model.Cluster, m *member, instance string) (map[string]s
 	s.WALSegmentMB, _ = strconv.Atoi(spec.InitDB["wal-segsize"]) // 0 stands for the default
 	if s.Standby {
 		s.PrimaryConninfo = chosenByPgctl
+		s.SlotCopies = hasLogicalSlots
+		s.SyncSlots = hasLogicalSlots
 	}
 	if spec.Acks() > 0 || s.Standby {
 		s.SyncNames = chosenByPgctl
@@ -111,52 +102,17 @@ func predictSettings(c *model.Cluster, m *member, instance string) (map[string]s
 	if err != nil {
 		return nil, err
 	}
+	declared := model.ChangedParameters(nil, spec.Parameters)
 	for _, name := range config.HostDependent {
-		if !slices.Contains(model.ChangedParameters(nil, spec.Parameters), name) {
+		if !slices.Contains(declared, name) {
 			values[name] = chosenByPgctl
 		}
 	}
+	if values["max_wal_size"] == chosenByPgctl && !slices.Contains(declared, "min_wal_size") {
+		values["min_wal_size"] = chosenByPgctl
+	}
+	if spec.Version >= config.FailoverSlotsMajor && spec.Acks() > 0 && !s.Standby {
+		values["synchronized_standby_slots"] = chosenByPgctl
+	}
 	return values, nil
-}
-
-// uncomparedSettings name files that are copied or replaced, or the upstream. The addresses are compared as a set.
-var uncomparedSettings = []string{
-	"data_directory", "config_file", "hba_file", "ident_file", "ssl_cert_file", "ssl_key_file", "ssl_ca_file",
-	"ssl_crl_file", "primary_conninfo", "primary_slot_name", "listen_addresses",
-}
-
-// compareSettings adds a change for each parameter that will have another value on a member.
-func (c *changes) compareSettings(m *member, predicted map[string]string) {
-	names := maps.Clone(predicted)
-	maps.Copy(names, m.Server.Settings)
-
-	for _, name := range slices.Sorted(maps.Keys(names)) {
-		if slices.Contains(uncomparedSettings, name) || strings.HasPrefix(name, "pgctl.") ||
-			strings.HasPrefix(name, "recovery_target") {
-			continue
-		}
-
-		before, _ := m.Server.value(name)
-		after, isSet := predicted[name]
-		if !isSet {
-			after = m.Server.Defaults[name]
-		}
-		if !isSameValue(before, after) {
-			c.add(m, name, showValue(name, before), showValue(name, after))
-		}
-	}
-}
-
-func isSameValue(a, b string) bool {
-	return strings.EqualFold(a, b) || (config.IsOn(a) && config.IsOn(b)) || (config.IsOff(a) && config.IsOff(b))
-}
-
-func showValue(name, value string) string {
-	switch {
-	case name == "password_encryption": // only sounds secret
-		return value
-	case strings.HasSuffix(name, "_command"):
-		value = redact.Command(value)
-	}
-	return redact.Parameter(name, value)
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/source"
 )
@@ -12,65 +13,28 @@ import (
 // notableWAL is how many bytes an unused slot may retain without a mention.
 const notableWAL = 1 << 30
 
-// warnAboutChanges names what depends on the present owner.
+// warnAboutChanges names what needs the team's attention, beyond Result.Changes.
 func (j *judgement) warnAboutChanges() {
 	primary := j.primary()
-	j.warn("%s and the server log move into pgctl's storage pool; update what names their paths, such as backup jobs",
-		primary.Directory.Path)
 	if strings.Contains(j.Cluster.Spec.ArchiveCommand, "pgbackrest") {
-		j.warn("pgBackRest goes on archiving, but its backups need pg1-path=/var/lib/pgctl/pgdata/%s "+
-			"(with the default data_dir)", j.Cluster.Name)
-	}
-	if j.Cluster.Spec.ArchiveCommand != "" {
-		j.warn("the archive command cannot be tried beforehand; if it works today, the adoption waits until it has " +
-			"archived a file")
+		j.warn("pgBackRest goes on archiving, but its backups need pg1-path=%s",
+			instance.DataLink(primary.DataDir, &j.Cluster))
 	}
 	if owner := j.Plan.Owner.Members[0]; primary.Patroni == nil && owner.Unit == "" && owner.OtherUnits == nil {
 		j.warn("no systemd service was found for the server; disable whatever starts it at boot")
 	}
 
 	for _, m := range j.members {
-		if m.Directory.WAL != "" {
-			j.warn("WAL stays in %s only until an instance is rebuilt, restored or upgraded; to keep it on that disk, add a "+
-				"storage pool there, and name it in spec.pgctl.volume.wal after the adoption", m.Directory.WAL)
-		}
 		for _, s := range m.Server.Senders {
 			if !slices.ContainsFunc(j.members, func(m *member) bool { return m.Patroni != nil && m.Patroni.Name == s.Name }) {
 				j.warn("standby %q of %s is not adopted: it streams as long as pg_hba admits it, but pgctl neither "+
 					"promotes it nor keeps others from doing so", s.Name, m)
 			}
 		}
-		if m.Patroni != nil {
-			j.warnAboutPatroni(m)
+		for _, program := range m.Strangers {
+			j.warn("a %s on %s is ignored, since it runs neither as root nor as postgres_user; if it follows this cluster, "+
+				"stop it yourself and declare its address, if any, as a virtual IP", program, m.host.Name)
 		}
-	}
-}
-
-func (j *judgement) warnAboutPatroni(m *member) {
-	p := m.Patroni
-	j.warn("the members' keys in the DCS will expire, so patronictl will list none; keep the other keys")
-	j.warn("in pg_stat_replication, standbys will be named pgctl.INSTANCE.INCARNATION@EPOCH, and their slots " +
-		"pgctl_INCARNATION; update the checks and dashboards that know them by name")
-	if p.Callbacks || len(p.Config.PostgreSQL.Callbacks) > 0 {
-		j.warn("Patroni's callbacks, pre_promote and before_stop will no longer run; see pgctl's webhooks and virtual IPs")
-	}
-	if p.API.TLS {
-		j.warn("pgctl serves Patroni's health checks without TLS, so checks that use it (HAProxy's check-ssl) will fail")
-	}
-	if _, port := p.API.Endpoint(); port != j.Cluster.Spec.PatroniPort {
-		j.warn("the health checks of %s will no longer be on port %d", m, port)
-	}
-
-	for _, c := range m.Companions {
-		if c.VirtualIP != "" {
-			j.warn("vip-manager will be stopped; %s becomes a virtual IP of pgctl", c.VirtualIP)
-		} else {
-			j.warn("confd on %s will be stopped, so the files that it writes, such as HAProxy's, stay as they are", m.host.Name)
-		}
-	}
-	for _, program := range m.Strangers {
-		j.warn("a %s on %s is ignored, since it runs neither as root nor as postgres_user; if it follows this cluster, "+
-			"stop it yourself and declare its address, if any, as a virtual IP", program, m.host.Name)
 	}
 }
 
