@@ -24,7 +24,8 @@ func TestReleaseAndAdopt(t *testing.T) {
 	execAt(t, application, "insert into owners values ('none')")
 
 	adopt := []string{"adopt", "shop", "--host", plain.Host, "--data-dir", plain.DataDir, "--team", "acme"}
-	wantOutput(t, mustRun(t, append(adopt, "--dry-run")...), "at risk today", "numberOfInstances: 1")
+	plan := mustRun(t, append(adopt, "--dry-run")...)
+	wantOutput(t, plan, "at risk today", "change: data directory", "not tried", "numberOfInstances: 1")
 	if out, err := runCLI("", "show", "shop"); err == nil {
 		t.Fatalf("pgctl has the cluster after a release and a dry run:\n%s", out)
 	}
@@ -33,6 +34,12 @@ func TestReleaseAndAdopt(t *testing.T) {
 		out := mustRun(t, "events", "--audit")
 		return strings.Contains(out, "/adoptions"), out
 	})
+
+	const rejected = "      - hostssl all all all cert clientcert=verify-ca\n" // only by PostgreSQL
+	unfit := strings.Replace(plan, "pg_hba:\n", "pg_hba:\n"+rejected, 1)
+	out, _ := runCLI(unfit, append(adopt, "--file", "/dev/stdin", "--yes")...)
+	wantOutput(t, out, "step start failed", "clientcert", "as before")
+	waitForResult(t, application, "select count(*) from owners", "2")
 
 	mustRun(t, append(adopt, "--yes")...)
 	execAt(t, application, "insert into owners values ('pgctl')")

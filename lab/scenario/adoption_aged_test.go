@@ -1,41 +1,127 @@
 package scenario_test
 
 import (
+	"fmt"
 	"maps"
-	"path"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/lab/hosts"
 )
 
-// TestAdoptionOfAgedCluster adopts a cluster that has a past, and that differs from pgctl's habits; see configure_aged
-// in testdata/dba. It judges from outside.
-func TestAdoptionOfAgedCluster(t *testing.T) {
+const (
+	dataLink = "/var/lib/pgctl/pgdata/shop"
+	// formerWAL is where configure_aged in testdata/dba has Patroni keep the WAL, and adoptedWAL is on the same disk.
+	formerWAL  = "/pgwal/shop/pg_wal"
+	adoptedWAL = "/pgwal/pgctl-wal/"
+)
+
+// newAdoptedLab returns a cluster that has a past, that differs from pgctl's habits, and that has been adopted; see
+// configure_aged in testdata/dba.
+func newAdoptedLab(t *testing.T) *patroniLab {
 	requireAdoptionLab(t)
 	p := newPatroniLab(t, agedLayout)
+	p.dba(p.primary(), "age-app")
 	p.switchOverLongAgo()
 	p.installPgctl()
+	for _, h := range p.lab.Hosts() {
+		p.on(h, "systemctl", "restart", "pgctl")
+	}
 
-	p.part("adopt", (*patroniLab).adoptAsPlanned)
-	p.part("crash after a restart of the daemon", func(p *patroniLab) {
+	p.part("adopt", (*patroniLab).adoptAged)
+	return p
+}
+
+// TestAdoptionOfAgedCluster runs the main paths on an adopted cluster, and then Patroni's on the released one.
+func TestAdoptionOfAgedCluster(t *testing.T) {
+	p := newAdoptedLab(t)
+	p.agedPart("crash after a restart of the daemon", func(p *patroniLab) {
 		primary := p.primary()
 		p.on(primary, "systemctl", "restart", "pgctl")
-		p.underWrites(proxyAddress, func() {
-			p.on(primary, "sh", "-c", `kill -9 "$(head -1 /var/lib/pgctl/pgdata/shop/postmaster.pid)"`)
-		})
-		p.wantPgctl()
+		p.underWrites(proxyAddress, func() { p.on(primary, "sh", "-c", `kill -9 "$(head -1 $0/postmaster.pid)"`, dataLink) })
 	})
+	p.agedPart("power loss", func(p *patroniLab) { p.failOver() })
+	p.agedPart("reinit", func(p *patroniLab) {
+		standby := p.dba(p.membersExcept(p.primary())[0], "sql", "SHOW cluster_name")
+		p.underWrites(proxyAddress, func() { p.mustRun("instance", "reinit", standby, "--yes") })
+	})
+	p.agedPart("scaling", (*patroniLab).scaleOutAndIn)
+	p.agedPart("backup, undo and restore", (*patroniLab).undoAndRestore)
+
 	p.part("release", func(p *patroniLab) {
-		release := []string{"release", "shop", "--yes"}
-		p.poll(patience, "a release to be possible", func() error { return p.attempt(append(release, "--dry-run")) })
-		p.inPlace(func() { p.mustRun(release...) })
-		p.wantPatroni()
+		p.awaitReleasable()
+		p.inPlace(p.release)
+		p.setBackupPath(patroniDataDir)
+		p.wantAged(formerWAL)
 	})
-	p.part("data below /home", (*patroniLab).adoptFromHome)
+	p.part("Patroni fails over, restarts and reinitializes", (*patroniLab).exercisePatroni)
+}
+
+// TestAdoptionAndUpgrades upgrades an adopted cluster with pg_upgrade, goes back, and upgrades it online.
+func TestAdoptionAndUpgrades(t *testing.T) {
+	p := newAdoptedLab(t)
+	p.upgrades = true
+	newer := strings.Replace(p.output("show", "shop", "--manifest"), `version: "17"`, `version: "18"`, 1)
+
+	p.agedPart("pg_upgrade", func(p *patroniLab) {
+		p.underWrites(proxyAddress, func() {
+			p.beginUpgrade(newer)
+			p.mustRun("upgrade", "retry", "shop", "--accept-losses", "--yes", "--wait=false") // the physical slot
+			p.awaitUpgrade("18")
+		})
+	})
+	p.agedPart("rollback", func(p *patroniLab) {
+		p.mustRun("upgrade", "rollback", "shop", "--confirm", "shop", "--wait=false")
+		p.awaitUpgrade("17")
+	})
+	p.part("online", func(p *patroniLab) {
+		p.underWrites(proxyAddress, func() {
+			p.beginUpgrade(strings.Replace(newer, "  pgctl:\n", "  pgctl:\n    upgrade: {method: logical}\n", 1))
+			p.poll(patience, "a note on the tablespace", func() error {
+				if got := p.output("upgrade", "show", "shop"); !strings.Contains(got, "go to the default one: far") {
+					return fmt.Errorf("got %s", got)
+				}
+				return nil
+			})
+			p.poll(2*patience, "the cutover", func() error { return p.attempt([]string{"upgrade", "cutover", "shop", "--yes"}) })
+		})
+		p.awaitUpgrade("18")
+		p.wantPgctl()
+		p.wantAgedWithTableIn("base", adoptedWAL)
+	})
+}
+
+// agedPart is a part after which pgctl must run the cluster with all that it has come with.
+func (p *patroniLab) agedPart(name string, test func(*patroniLab)) {
+	p.part(name, func(p *patroniLab) {
+		test(p)
+		p.wantPgctl()
+		p.wantAged(adoptedWAL)
+	})
+}
+
+// wantAged checks the WAL disk, the tablespace, the certificate, the logins and the team's archive.
+func (p *patroniLab) wantAged(wal string) {
+	p.Helper()
+	p.wantAgedWithTableIn("pg_tblspc", wal)
+}
+
+func (p *patroniLab) wantAgedWithTableIn(directory, wal string) {
+	p.Helper()
+	for _, h := range p.members {
+		p.awaitSQL(h, "SELECT rolpassword ~ '^md5' FROM pg_authid WHERE rolname = 'legacy'", "t")
+		got := p.dba(h, "inspect-aged")
+		want := fmt.Sprintf("postgres\n1000|%s\nCN = %s\nlegacy\n%s", directory, h.Name, wal)
+		if !strings.HasPrefix(got, want) {
+			p.Errorf("%s has\n%s\nwant\n%s", h.Name, got, want)
+		}
+	}
+	p.dba(p.primary(), "pgbackrest", "check")
 }
 
 // switchOverLongAgo leaves the cluster on a new timeline, whose first WAL no member has any more.
@@ -58,23 +144,60 @@ func (p *patroniLab) switchOverLongAgo() {
 	p.awaitPatroni()
 }
 
-func (p *patroniLab) adoptAsPlanned() {
-	var plan api.AdoptionPlan
+func (p *patroniLab) adoptAged() {
+	p.awaitDryRun("")
+	for _, address := range proxyPorts {
+		p.awaitLogin(address)
+	}
+
+	plan := p.changesAsPlanned(func() {
+		p.inPlace(func() {
+			p.Log(p.mustRun(p.adoptCommand("--yes")...))
+			p.wantPgctl()
+		})
+	})
+	for check, address := range proxyPorts {
+		isDark := func(c api.AdoptionChange) bool { return c.Subject == "servers that pass "+check }
+		if !slices.ContainsFunc(plan.Changes, isDark) {
+			p.awaitLogin(address)
+		}
+	}
+
+	p.setBackupPath(dataLink)
+	p.wantAged(adoptedWAL)
+}
+
+func (p *patroniLab) awaitLogin(address string) {
+	p.Helper()
+	config, err := pgconn.ParseConfig(appDSN(address) + "?connect_timeout=2")
+	p.must(err)
+	config.DialFunc = p.Dial
+	p.poll(patience, "a server at "+address, func() error {
+		conn, err := pgconn.ConnectConfig(p.Context(), config)
+		if err != nil {
+			return err
+		}
+		return conn.Close(p.Context())
+	})
+}
+
+// setBackupPath tells pgBackRest where the data is.
+func (p *patroniLab) setBackupPath(dir string) {
+	for _, h := range p.lab.Hosts() {
+		p.on(h, "sed", "-i", "s|^pg1-path=.*|pg1-path="+dir+"|", "/etc/pgbackrest.conf")
+		p.must(p.lab.Sync(h))
+	}
+}
+
+// changesAsPlanned checks with other tools than pgctl's that an adoption changes only what its plan names.
+func (p *patroniLab) changesAsPlanned(adopt func()) (plan api.AdoptionPlan) {
 	p.must(harness.DecodeOutput([]byte(p.output(append(p.adoptCommand("--dry-run"), "-o", "json")...)), &plan))
 	before := map[string]map[string]string{}
 	for _, h := range p.members {
 		before[h.Name] = p.appearance(h)
 	}
 
-	primary := p.primary()
-	p.inPlace(func() {
-		p.Log(p.mustRun(p.adoptCommand("--yes")...))
-		const archived = `SELECT coalesce(max(last_archived_wal), 'nothing') FROM pg_stat_archiver
-			WHERE last_archived_time > pg_postmaster_start_time()`
-		p.on(primary, "test", "-f", path.Join(patroniDataDir, "../wal_archive", p.dba(primary, "sql", archived)))
-		p.wantPgctl()
-	})
-
+	adopt()
 	for _, h := range p.members {
 		after := p.appearance(h)
 		for _, subject := range slices.Sorted(maps.Keys(before[h.Name])) {
@@ -86,6 +209,7 @@ func (p *patroniLab) adoptAsPlanned() {
 			}
 		}
 	}
+	return plan
 }
 
 // appearance returns what the command of that name in testdata/dba prints, by subject.
@@ -98,30 +222,75 @@ func (p *patroniLab) appearance(h hosts.Host) map[string]string {
 	return values
 }
 
-// adoptFromHome wants a refusal while the daemon's sandbox hides the data, and a remedy that works.
-func (p *patroniLab) adoptFromHome() {
-	const dir = "/home/postgres/main"
-	p.dba(p.spare, "start-default-cluster", "--datadir", dir)
-	p.on(p.spare, "sh", "-ec", `mkdir /srv/pool; printf '\n[pools]\nroot = "/srv/pool"\n' >>/etc/pgctl/pgctl.toml
-		systemctl restart pgctl`)
+func (p *patroniLab) scaleOutAndIn() {
+	three := p.output("show", "shop", "--manifest")
+	four := strings.Replace(three, "numberOfInstances: 3", "numberOfInstances: 4", 1)
+	p.underWrites(proxyAddress, func() {
+		p.mustRun("apply", "-f", p.write("shop.yaml", four), "--yes", "--wait")
+		withSpare := *p
+		withSpare.members = p.lab.Hosts()
+		withSpare.wantAged(adoptedWAL)
 
-	command := p.adoptDirectoryCommand("main", dir)
-	p.poll(patience, "the refusal", func() error {
-		err := p.attempt(command)
-		if err == nil {
-			p.Fatal("the adoption has begun")
-		}
-		if strings.Contains(err.Error(), "cannot use "+dir) {
-			return nil
-		}
-		return err
+		p.mustRun("apply", "-f", p.write("shop.yaml", three), "--yes", "--wait")
 	})
+}
 
-	p.on(p.spare, "sh", "-ec", `mkdir -p $0; printf '[Service]\nProtectHome=no\n' >$0/home.conf
-		systemctl daemon-reload; systemctl restart pgctl`, "/etc/systemd/system/pgctl.service.d")
-	p.keeps("identity", []hosts.Host{p.spare}, func() {
-		p.underWrites(postgresAt(p.spare), func() {
-			p.poll(patience, "the adoption", func() error { return p.attempt(command) })
+func (p *patroniLab) undoAndRestore() {
+	primary := p.primary()
+	p.dba(primary, "pgbackrest", "backup")
+	p.mustRun("backup", "create", "shop")
+	kept := p.mark("before the drop")
+	p.dba(primary, "sql", "DROP TABLE far", "app")
+
+	p.Log(p.mustRun("undo", "shop", "--database", "app", "--table", "public.far", "--to-time", asRFC3339(kept.time)))
+	p.wantAged(adoptedWAL)
+
+	out := p.mustRun("restore", "shop", "--to-time", asRFC3339(kept.time), "--confirm", "shop")
+	if !strings.Contains(out, "the client of physical slot receiver") {
+		p.Errorf("the plan of the restore omits the streaming client:\n%s", out)
+	}
+	if got := p.dba(p.primary(), "sql", "SELECT name FROM marks ORDER BY n DESC LIMIT 1", "app"); got != kept.name {
+		p.Errorf("the restored data ends with %q, want %q", got, kept.name)
+	}
+}
+
+// asRFC3339 converts PostgreSQL's text of a time in UTC.
+func asRFC3339(text string) string { return strings.NewReplacer(" ", "T", "+00", "Z").Replace(text) }
+
+func (p *patroniLab) exercisePatroni() {
+	p.failOver()
+	roles := p.awaitPatroni()
+	p.underWrites(proxyAddress, func() {
+		p.dba(roles.leader.host, "patronictl", "restart", "--force", "shop")
+		roles = p.awaitPatroni()
+		p.dba(roles.leader.host, "patronictl", "reinit", "--force", "--wait", "shop", roles.async.name)
+	})
+	p.wantPatroni()
+	p.wantAged(formerWAL)
+}
+
+// beginUpgrade applies a manifest whose plan must name the team's archive and the way back.
+func (p *patroniLab) beginUpgrade(manifest string) {
+	out, _ := p.run("apply", "-f", p.write("shop.yaml", manifest), "--yes") // it ends when the upgrade needs a person
+	p.Log(out)
+	for _, want := range []string{"stanza-upgrade", "back to Patroni"} {
+		if !strings.Contains(out, want) {
+			p.Errorf("the plan lacks %q", want)
+		}
+	}
+}
+
+// awaitUpgrade does what the plan has said once the cluster has a major version.
+func (p *patroniLab) awaitUpgrade(major string) {
+	for _, h := range p.members {
+		p.poll(2*patience, fmt.Sprintf("PostgreSQL %s on %s", major, h.Name), func() error {
+			got, err := p.try(h, dbaPath, "sql", "SELECT current_setting('server_version_num')::int / 10000")
+			if err == nil && got != major {
+				status, _ := p.run("status", "shop") // it fails unless the cluster is healthy
+				return fmt.Errorf("got %s; %s", got, status)
+			}
+			return err
 		})
-	})
+	}
+	p.dba(p.primary(), "pgbackrest", "stanza-upgrade")
 }

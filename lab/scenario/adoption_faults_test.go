@@ -192,9 +192,7 @@ func (p *patroniLab) adoptDespite(step model.OwnerChangeStep, fault func()) {
 // releaseDespite is like adoptDespite for a release.
 func (p *patroniLab) releaseDespite(step model.OwnerChangeStep, fault func()) {
 	command := []string{"release", "shop", "--yes"}
-	p.poll(patience, "a release to be possible", func() error {
-		return p.attempt([]string{"release", "shop", "--dry-run"})
-	})
+	p.awaitReleasable()
 	p.underWrites(proxyAddress, func() { p.interrupt(command, stepsFrom(step), fault) })
 
 	p.underWrites(proxyAddress, func() {
@@ -205,6 +203,12 @@ func (p *patroniLab) releaseDespite(step model.OwnerChangeStep, fault func()) {
 			return p.attempt(command)
 		})
 		p.wantPatroni()
+	})
+}
+
+func (p *patroniLab) awaitReleasable() {
+	p.poll(patience, "a release to be possible", func() error {
+		return p.attempt([]string{"release", "shop", "--dry-run"})
 	})
 }
 

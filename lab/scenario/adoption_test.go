@@ -22,7 +22,7 @@ const (
 	timelineQuery = "SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8)"
 	// replicationQuery returns the number of standbys, and whether commits wait for one.
 	replicationQuery = "SELECT count(*), bool_or(sync_state IN ('sync', 'quorum')) FROM pg_stat_replication " +
-		"WHERE state = 'streaming'"
+		"WHERE state = 'streaming' AND pid IN (SELECT pid FROM pg_stat_activity WHERE datid IS NULL)"
 )
 
 // requireAdoptionLab skips the test unless PGCTL_LAB is adoption or all.
@@ -254,9 +254,7 @@ func TestAdoptionWithVIPManager(t *testing.T) {
 	p.underWrites(virtualIP+":5432", p.adopt)
 	edited := strings.Replace(p.output("show", "shop", "--manifest"), "work_mem: 9MB", "work_mem: 11MB", 1)
 	p.mustRun("apply", "-f", p.write("shop.yaml", edited+"  enableConnectionPooler: true\n"))
-	for _, h := range p.members {
-		p.on(h, "sed", "-i", "s|^pg1-path=.*|pg1-path=/var/lib/pgctl/pgdata/shop|", "/etc/pgbackrest.conf")
-	}
+	p.setBackupPath(dataLink)
 	p.dba(p.primary(), "pgbackrest", "backup")
 	p.underWrites(virtualIP+":5432", func() { p.mustRun("switchover", "shop", "--yes") })
 	p.wantPgctl()

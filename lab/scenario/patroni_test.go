@@ -34,7 +34,7 @@ const (
 	debianLayout   patroniLayout = "debian"   // 3.0.2
 	upstreamLayout patroniLayout = "upstream" // the version in Debian unstable
 	vipLayout      patroniLayout = "vip"      // like upstream, and ready for vip-manager
-	agedLayout     patroniLayout = "aged"     // like upstream, with habits of its own and without pgBackRest
+	agedLayout     patroniLayout = "aged"     // like upstream, with PostgreSQL 17 and habits of its own
 )
 
 const (
@@ -46,17 +46,20 @@ const (
 	patience       = 2 * time.Minute
 )
 
+// proxyPorts has HAProxy's addresses by the check of their servers.
+var proxyPorts = map[string]string{
+	"/primary": proxyAddress, "/replica": "127.0.0.1:5001", "/sync": "127.0.0.1:5002", "/async": "127.0.0.1:5003",
+}
+
 // usualProxyConfig has the timing that most installations of Patroni use. The lines of the servers follow it.
-const usualProxyConfig = `global
-  maxconn 100
-listen shop
-  bind ` + proxyAddress + `
+const usualProxyConfig = `listen %s
+  bind %s
   mode tcp
   timeout connect 4s
   timeout check 5s
   timeout client 30m
   timeout server 30m
-  option httpchk
+  option httpchk OPTIONS /%[1]s
   http-check expect status 200
   default-server check port 8008 inter 3s fall 3 rise 2 on-marked-down shutdown-sessions
 `
@@ -68,25 +71,40 @@ type patroniLab struct {
 	layout  patroniLayout
 	members []hosts.Host // h1 to h3
 	spare   hosts.Host   // h4, which runs etcd
+
+	upgrades bool // so the order of timelines says nothing about that of primaries
+}
+
+// startPatroniHosts returns a lab that has Debian's Patroni installed, and nothing running. The last host is the spare.
+func startPatroniHosts(t *testing.T, name string, count int) *patroniLab {
+	t.Helper()
+	config := hosts.Config{Name: labName(name), Sites: []int{count}, Bare: true, Packages: hosts.PeerPackages}
+	lab, binary := startLab(t, config)
+	p := &patroniLab{
+		workstation: &workstation{T: t, testbed: containerTestbed{lab}, home: scenario.Home(lab), binary: binary},
+		lab:         lab,
+		members:     lab.Hosts()[:count-1],
+		spare:       lab.Hosts()[count-1],
+	}
+	logs := diagnosticsDir(t)
+	t.Cleanup(func() { p.saveLogs(logs) })
+	return p
 }
 
 // newPatroniLab returns a lab whose cluster is healthy and has a backup. pgctl is not installed yet.
 func newPatroniLab(t *testing.T, layout patroniLayout) *patroniLab {
 	t.Helper()
-	config := hosts.Config{Name: labName("pgctl-adopt"), Sites: []int{4}, Bare: true, Packages: hosts.PeerPackages}
-	lab, binary := startLab(t, config)
-	p := &patroniLab{
-		workstation: &workstation{T: t, testbed: containerTestbed{lab}, home: scenario.Home(lab), binary: binary},
-		lab:         lab,
-		layout:      layout,
-		members:     lab.Hosts()[:3],
-		spare:       lab.Hosts()[3],
+	p := startPatroniHosts(t, "pgctl-adopt", 4)
+	p.layout = layout
+	env := map[string]string{"LAYOUT": string(layout)}
+	if layout == agedLayout {
+		env["MAJOR"] = "17"
+		p.addVersions("17", "18")
 	}
-	logs := diagnosticsDir(t)
-	t.Cleanup(func() { p.saveLogs(logs) })
 
-	for _, h := range lab.Hosts() {
-		p.copySoftware(h, layout)
+	for _, h := range p.lab.Hosts() {
+		p.copyNewestSoftware(h)
+		p.configure(h, env)
 	}
 	p.dba(p.spare, "start-etcd")
 	for _, h := range p.members {
@@ -97,10 +115,8 @@ func newPatroniLab(t *testing.T, layout patroniLayout) *patroniLab {
 
 	primary := p.primary()
 	p.dba(primary, "create-app")
-	if layout != agedLayout {
-		p.dba(primary, "pgbackrest", "stanza-create")
-		p.dba(primary, "pgbackrest", "backup", "--type=full")
-	}
+	p.dba(primary, "pgbackrest", "stanza-create")
+	p.dba(primary, "pgbackrest", "backup", "--type=full")
 	t.Log(p.dba(primary, "patronictl", "version"))
 	return p
 }
@@ -124,16 +140,39 @@ func (p *patroniLab) part(name string, test func(*patroniLab)) {
 	}
 }
 
-func (p *patroniLab) copySoftware(h hosts.Host, layout patroniLayout) {
+// locally runs a command on this machine, which must succeed.
+func (p *patroniLab) locally(program string, args ...string) {
+	p.Helper()
+	c := exec.CommandContext(p.Context(), program, args...)
+	c.Dir = "/" // cp looks the parents up from there
+	if out, err := c.CombinedOutput(); err != nil {
+		p.Fatalf("run scripts/install-test-deps unstable and scripts/install-schemas: %v: %s", err, out)
+	}
+}
+
+func (p *patroniLab) copyNewestSoftware(h hosts.Host) {
 	for _, name := range []string{"unstable-patroni", "unstable-pgbackrest", "vip-manager"} {
-		c := exec.CommandContext(p.Context(), "cp", "-a", "--parents", testCache+"/"+name, h.Root())
-		c.Dir = "/" // cp looks the parents up from there
-		if out, err := c.CombinedOutput(); err != nil {
-			p.Fatalf("run scripts/install-test-deps unstable: %v: %s", err, out)
+		p.locally("cp", "-a", "--parents", testCache+"/"+name, h.Root())
+	}
+}
+
+// addVersions installs major versions of PostgreSQL on all hosts.
+func (p *patroniLab) addVersions(majors ...string) {
+	for _, major := range majors {
+		prefix := prefixOf(p.T, major)
+		p.locally("cp", "-a", prefix, p.lab.SharedDir()+"/"+major)
+		for _, h := range p.lab.Hosts() {
+			p.on(h, "sh", "-c", linkVersionScript(major, prefix))
 		}
 	}
+}
 
-	settings := fmt.Appendf(nil, "LAYOUT=%s\nADDRESS=%s\nETCD=%s\n", layout, h.Address, p.spare.Address)
+// configure installs testdata/dba with its variables.
+func (p *patroniLab) configure(h hosts.Host, env map[string]string) {
+	settings := fmt.Appendf(nil, "ADDRESS=%s\nETCD=%s\n", h.Address, p.spare.Address)
+	for name, value := range env {
+		settings = fmt.Appendf(settings, "%s=%s\n", name, value)
+	}
 	p.must(os.WriteFile(filepath.Join(h.Root(), "etc/dba.env"), settings, 0o644))
 	p.must(os.WriteFile(filepath.Join(h.Root(), dbaPath), dbaScript, 0o755))
 	p.must(p.lab.Sync(h))
@@ -142,9 +181,12 @@ func (p *patroniLab) copySoftware(h hosts.Host, layout patroniLayout) {
 func (p *patroniLab) startProxy() {
 	haproxy, err := harness.NetworkTool("haproxy")
 	p.must(err)
-	config := []byte(usualProxyConfig)
-	for _, h := range p.members {
-		config = fmt.Appendf(config, "  server %s %s\n", h.Name, postgresAt(h))
+	config := []byte("global\n  maxconn 100\n")
+	for check, address := range proxyPorts {
+		config = fmt.Appendf(config, usualProxyConfig, check[1:], address)
+		for _, h := range p.members {
+			config = fmt.Appendf(config, "  server %s %s\n", h.Name, postgresAt(h))
+		}
 	}
 
 	c := p.Command(p.Context(), haproxy, "-db", "-f", p.write("haproxy.conf", string(config)))
@@ -157,7 +199,8 @@ func (p *patroniLab) saveLogs(dir string) {
 		return
 	}
 	for _, h := range p.lab.Hosts() {
-		const script = "journalctl -o short-precise; tail -n 300 /var/log/postgresql/*.log"
+		const script = "journalctl -o short-precise; " +
+			"tail -n 300 /var/log/postgresql/*.log /var/lib/pgctl/instances/*/*/log/postgresql.log"
 		out, _ := p.lab.Exec(context.WithoutCancel(p.Context()), h, "sh", "-c", script) // it may be off
 		p.must(os.WriteFile(filepath.Join(dir, h.Name), []byte(out), 0o644))
 	}
@@ -364,7 +407,7 @@ func (p *patroniLab) underWrites(address string, action func()) writer.Report {
 		missing, err = client.MissingAt(p.Context(), appDSN(address)+"?target_session_attrs=primary")
 		return err
 	})
-	if len(missing) > 0 || len(report.SplitBrain) > 0 {
+	if len(missing) > 0 || (len(report.SplitBrain) > 0 && !p.upgrades) {
 		p.Errorf("%d acknowledged rows are missing; split brain: %v", len(missing), report.SplitBrain)
 	}
 	p.Logf("%d rows, longest pause %.1f s", report.Acknowledged, report.LongestGap.Seconds())

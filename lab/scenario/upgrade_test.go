@@ -30,9 +30,8 @@ func TestMajorUpgradeInSandbox(t *testing.T) {
 	l.shell(l.host, "mkdir -m 1777 "+sharedRepository)
 	for major, prefix := range prefixes {
 		l.must(exec.Command("cp", "-a", prefix, o.lab.SharedDir()+"/"+major).Run())
-		for _, h := range o.lab.Hosts() { // the programs know their prefix
-			l.shell(h, fmt.Sprintf("mkdir -p %s && ln -s %s/%s %s && ln -s %[4]s /usr/lib/postgresql/%[3]s",
-				filepath.Dir(prefix), hosts.SharedMount, major, prefix))
+		for _, h := range o.lab.Hosts() {
+			l.shell(h, linkVersionScript(major, prefix))
 		}
 	}
 	for _, h := range o.lab.Hosts() {
@@ -95,6 +94,12 @@ func TestMajorUpgradeInSandbox(t *testing.T) {
 	l.sql("bank", "update gold set bars = 45")
 	l.pgctl("", "upgrade", "rollback", "bank", "--confirm", "bank")
 	check("16 45")
+}
+
+// linkVersionScript installs on a host a major version from the shared directory. Its programs know their prefix.
+func linkVersionScript(major, prefix string) string {
+	return fmt.Sprintf("mkdir -p %s && ln -s %s/%s %s && ln -s %[4]s /usr/lib/postgresql/%[3]s",
+		filepath.Dir(prefix), hosts.SharedMount, major, prefix)
 }
 
 // prefixOf returns the directory in which PGCTL_TEST_POSTGRES has a self-contained major version, or skips the test.
