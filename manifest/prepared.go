@@ -85,7 +85,7 @@ func (r *reader) extensions(p *element) (extensions map[string]string) {
 
 func (r *reader) schemas(p *element) (schemas map[string]model.PreparedSchema) {
 	for _, c := range r.mapping(p) {
-		if r.matches(c, c.name, databaseNames) && (strings.HasPrefix(c.name, "pg_") || c.name == "information_schema") {
+		if r.matches(c, c.name, databaseNames) && isSystemSchema(c.name) {
 			r.rejectReserved(c, "it is the name of a system schema")
 		}
 
@@ -101,6 +101,10 @@ func (r *reader) schemas(p *element) (schemas map[string]model.PreparedSchema) {
 		put(&schemas, c.name, schema)
 	}
 	return schemas
+}
+
+func isSystemSchema(name string) bool {
+	return strings.HasPrefix(name, "pg_") || name == "information_schema"
 }
 
 // checkPrepared adds the database that an empty spec.preparedDatabases stands for, and validates the derived roles.

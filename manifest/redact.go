@@ -41,6 +41,17 @@ func redactSpec(spec model.ClusterSpec) model.ClusterSpec {
 	spec.Clone = redactClone(spec.Clone)
 	spec.ArchiveCommand = redact.Command(spec.ArchiveCommand)
 
+	spec.DatabaseOptions = maps.Clone(spec.DatabaseOptions)
+	for name, options := range spec.DatabaseOptions {
+		options.Settings = redactParameters(options.Settings)
+		spec.DatabaseOptions[name] = options
+	}
+	spec.RoleOptions = maps.Clone(spec.RoleOptions)
+	for name, options := range spec.RoleOptions {
+		options.Settings = redactParameters(options.Settings)
+		spec.RoleOptions[name] = options
+	}
+
 	spec.HBA = redactHBA(spec.HBA)
 	return spec
 }
@@ -72,16 +83,21 @@ func redactClone(clone model.Clone) model.Clone {
 // IsRedacted reports whether Redact has hidden anything in the spec of c.
 func IsRedacted(c *model.Cluster) bool {
 	hidden := func(s string) bool { return strings.Contains(s, redact.Hidden) }
+	values := slices.Collect(maps.Values(c.Spec.Parameters))
+	for _, settings := range c.Spec.SessionDefaults() {
+		values = slices.AppendSeq(values, maps.Values(settings))
+	}
 	return slices.ContainsFunc(c.Spec.HBA, hidden) || c.Spec.Clone.Mask == redact.Hidden ||
-		hidden(c.Spec.ArchiveCommand) || slices.ContainsFunc(slices.Collect(maps.Values(c.Spec.Parameters)), hidden)
+		hidden(c.Spec.ArchiveCommand) || slices.ContainsFunc(values, hidden)
 }
 
 // redactValue hides the value at a path of a manifest if it is a secret parameter, to keep it out of plans, logs and
 // events.
 func redactValue(path, value string) string {
-	_, name, isParameter := strings.Cut(path, ".parameters.")
-	if !isParameter {
-		return value
+	for _, field := range []string{".parameters.", ".settings."} {
+		if _, name, isParameter := strings.Cut(path, field); isParameter {
+			return redact.Parameter(name, value)
+		}
 	}
-	return redact.Parameter(name, value)
+	return value
 }

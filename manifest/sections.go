@@ -49,6 +49,7 @@ var sections = []section{
 	pubSubSection,
 	logicalBackupSection,
 	poolerSection,
+	applicationsSection, // needs the pooler's role
 	virtualIPsSection,
 	unsupportedSection,
 }

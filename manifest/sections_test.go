@@ -69,6 +69,14 @@ func fullCluster() *model.Cluster {
 			DefaultUsers: true, Extensions: map[string]string{"pgcrypto": "public"},
 			Schemas: map[string]model.PreparedSchema{"data": {DefaultRoles: true, DefaultUsers: true}},
 		}},
+		DatabaseOptions: map[string]model.DatabaseOptions{"books": {
+			Extensions: map[string]string{"citext": "public"}, Schemas: []string{"audit"},
+			Settings: map[string]string{"timezone": "UTC"},
+			Access:   map[string]model.DatabaseAccess{"books_data_reader_user": model.ReadAccess},
+		}},
+		RoleOptions: map[string]model.RoleOptions{"books_reader_user": {
+			MemberOf: []string{"pg_monitor"}, ConnectionLimit: 5, Settings: map[string]string{"work_mem": "8MB"},
+		}},
 		Slots: map[string]model.Slot{"feed": {Database: "shop", Plugin: "pgoutput"}},
 		Backup: model.Backup{
 			Repository: model.Repository{

@@ -86,6 +86,9 @@ type ClusterSpec struct {
 	PreparedDatabases map[string]PreparedDatabase `json:"preparedDatabases,omitempty"`
 	Slots             map[string]Slot             `json:"slots,omitempty"` // permanent replication slots
 
+	DatabaseOptions map[string]DatabaseOptions `json:"databaseOptions,omitempty"` // of declared databases, by name
+	RoleOptions     map[string]RoleOptions     `json:"roleOptions,omitempty"`     // of declared roles, by name
+
 	Publications  map[string]Publication  `json:"publications,omitempty"`
 	Subscriptions map[string]Subscription `json:"subscriptions,omitempty"`
 

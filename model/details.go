@@ -24,10 +24,14 @@ type InstanceDetails struct {
 	UpstreamError string `json:"upstreamError,omitempty"`
 	// UpstreamUnreachable is true if that is because the network gives no answer.
 	UpstreamUnreachable bool `json:"upstreamUnreachable,omitempty"`
+	// RolesError is why a primary has not brought the roles and databases in line with the spec. It keeps trying.
+	RolesError string `json:"rolesError,omitempty"`
 	// GuardError is why no guard enforces the primary's lease.
 	GuardError string `json:"guardError,omitempty"`
 	// PoolerError is the reason why a pooler on the instance's host does not work, or why the primary cannot serve one.
 	PoolerError string `json:"poolerError,omitempty"`
+	// LookupPending is set on a primary until it has checked the function with which poolers look up passwords.
+	LookupPending bool `json:"lookupPending,omitempty"`
 	// VirtualIPs is what is wrong with those of the cluster's virtual IPs that belong on the instance's host.
 	VirtualIPs VirtualIPFaults `json:"virtualIPs,omitzero"`
 	// RepositoryFault is set while the instance's host does not find the backup repository at its location.
@@ -97,8 +101,10 @@ func (d *InstanceDetails) SameState(o *InstanceDetails) bool {
 		d.InvalidDatabases == o.InvalidDatabases &&
 		d.UpstreamError == o.UpstreamError &&
 		d.UpstreamUnreachable == o.UpstreamUnreachable &&
+		d.RolesError == o.RolesError &&
 		d.GuardError == o.GuardError &&
 		d.PoolerError == o.PoolerError &&
+		d.LookupPending == o.LookupPending &&
 		d.RepositoryFault == o.RepositoryFault &&
 		d.SecondRepositoryFault == o.SecondRepositoryFault &&
 		d.VirtualIPs == o.VirtualIPs &&

@@ -41,6 +41,7 @@ const (
 	ErrAmcheck    ErrorReason = "amcheck"     // pg_amcheck has found corruption in restored data
 	ErrNoQuorum   ErrorReason = "no_quorum"   // the daemon has not heard from a majority of the servers
 	ErrPending    ErrorReason = "pending"     // the work is stored, and awaits a person, a maintenance window or its time
+	ErrOpenChoice ErrorReason = "open_choice" // the request must name one of several databases or roles
 
 	ErrWrongRepository ErrorReason = "wrong_repository" // the location lacks the marker of the repository
 	ErrSecondWriter    ErrorReason = "second_writer"    // the repository has files of another copy of the cluster
@@ -51,7 +52,7 @@ const (
 )
 
 var errorReasons = []ErrorReason{
-	ErrPermanent, ErrNoSpace, ErrFilledDisk, ErrDamaged, ErrAmcheck, ErrNoQuorum, ErrPending,
+	ErrPermanent, ErrNoSpace, ErrFilledDisk, ErrDamaged, ErrAmcheck, ErrNoQuorum, ErrPending, ErrOpenChoice,
 	ErrWrongRepository, ErrSecondWriter, ErrEncryptionKey, ErrNoSecrets, ErrAccessDenied, ErrPostgres,
 }
 

@@ -49,6 +49,10 @@ type Pooler struct {
 	Parameters map[string]string `json:"parameters,omitempty"` // of PgBouncer, by name
 }
 
+// LookupSchema is the default of Pooler.Schema. Like all schemas with its prefix, it is left out by pg_dump, and only a
+// superuser can create it.
+const LookupSchema = "pg_pgctl"
+
 // Enabled reports whether the cluster has any pooler.
 func (p Pooler) Enabled() bool { return p.Primary || p.Replica }
 

@@ -37,13 +37,44 @@ func Requirements(spec model.ClusterSpec) []Requirement {
 		}
 	}
 
-	names := slices.Sorted(maps.Keys(spec.Parameters))
-	searchesElsewhere := slices.ContainsFunc(names, func(name string) bool {
+	searchesElsewhere := slices.ContainsFunc(slices.Collect(maps.Keys(spec.Parameters)), func(name string) bool {
 		return strings.EqualFold(name, "dynamic_library_path") && spec.Parameters[name] != "$libdir"
 	})
-	for _, name := range names {
-		value := spec.Parameters[name]
-		field := "spec.postgresql.parameters." + name
+	parameters := spec.SessionDefaults()
+	parameters["spec.postgresql.parameters"] = spec.Parameters
+	for _, field := range slices.Sorted(maps.Keys(parameters)) {
+		all = append(all, parameterRequirements(field, parameters[field], searchesElsewhere)...)
+	}
+
+	extensions := map[string]map[string]string{} // by field
+	for name, database := range spec.PreparedDatabases {
+		extensions["spec.preparedDatabases."+name] = database.Extensions
+	}
+	for name, options := range spec.DatabaseOptions {
+		extensions[model.DatabaseOptionsField+"."+name] = options.Extensions
+	}
+	for _, field := range slices.Sorted(maps.Keys(extensions)) {
+		for _, name := range slices.Sorted(maps.Keys(extensions[field])) {
+			all = append(all, Requirement{Extension, name, field + ".extensions." + name})
+		}
+	}
+
+	for _, name := range slices.Sorted(maps.Keys(spec.Slots)) {
+		if slot := spec.Slots[name]; slot.Logical() && !searchesElsewhere {
+			all = append(all, Requirement{Library, slot.Plugin, "spec.patroni.slots." + name + ".plugin"})
+		}
+	}
+
+	if slices.ContainsFunc(spec.HBA, usesPAM) {
+		all = append(all, Requirement{Support, "PAM", "spec.patroni.pg_hba"})
+	}
+	return all
+}
+
+func parameterRequirements(parent string, parameters map[string]string, searchesElsewhere bool) (all []Requirement) {
+	for _, name := range slices.Sorted(maps.Keys(parameters)) {
+		value := parameters[name]
+		field := parent + "." + name
 		switch strings.ToLower(name) {
 		case "lc_monetary", "lc_numeric", "lc_time":
 			if value != "" {
@@ -57,22 +88,6 @@ func Requirements(spec model.ClusterSpec) []Requirement {
 				}
 			}
 		}
-	}
-
-	for _, database := range slices.Sorted(maps.Keys(spec.PreparedDatabases)) {
-		for _, name := range slices.Sorted(maps.Keys(spec.PreparedDatabases[database].Extensions)) {
-			all = append(all, Requirement{Extension, name, "spec.preparedDatabases." + database + ".extensions." + name})
-		}
-	}
-
-	for _, name := range slices.Sorted(maps.Keys(spec.Slots)) {
-		if slot := spec.Slots[name]; slot.Logical() && !searchesElsewhere {
-			all = append(all, Requirement{Library, slot.Plugin, "spec.patroni.slots." + name + ".plugin"})
-		}
-	}
-
-	if slices.ContainsFunc(spec.HBA, usesPAM) {
-		all = append(all, Requirement{Support, "PAM", "spec.patroni.pg_hba"})
 	}
 	return all
 }

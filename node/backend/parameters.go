@@ -6,7 +6,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/pgctl/pgctl/model"
@@ -44,6 +46,8 @@ const (
 type validationRequest struct {
 	Version    int               `json:"version"`
 	Parameters map[string]string `json:"parameters"`
+	// ForSessions means that they are the defaults of a role or database.
+	ForSessions bool `json:"forSessions,omitempty"`
 }
 
 type validationResult struct {
@@ -54,13 +58,41 @@ type validationResult struct {
 // validate checks parameters for a major version. If no reachable host has that version, the result is empty; a
 // missing version is reported by placement.
 func (v *ParameterValidator) validate(ctx context.Context, major int, parameters map[string]string) validationResult {
-	request := validationRequest{Version: major, Parameters: parameters}
+	return v.ask(ctx, validationRequest{Version: major, Parameters: parameters})
+}
+
+// validateSessionDefaults checks those settings of roles and databases that are new in wanted, or meet a new version.
+func (v *ParameterValidator) validateSessionDefaults(
+	ctx context.Context, current, wanted *model.Cluster,
+) (refused []*model.Error) {
+	ctx, cancel := context.WithTimeout(ctx, parseTimeout)
+	defer cancel()
+
+	var checked map[string]map[string]string
+	if current != nil && current.Spec.Version == wanted.Spec.Version {
+		checked = current.Spec.SessionDefaults()
+	}
+
+	all := wanted.Spec.SessionDefaults()
+	for _, field := range slices.Sorted(maps.Keys(all)) {
+		if maps.Equal(all[field], checked[field]) || len(refused) > 0 {
+			continue
+		}
+		request := validationRequest{Version: wanted.Spec.Version, Parameters: all[field], ForSessions: true}
+		for _, problem := range v.ask(ctx, request).Problems {
+			refused = append(refused, problem.At(field+strings.TrimPrefix(problem.Field, "parameters")))
+		}
+	}
+	return refused
+}
+
+func (v *ParameterValidator) ask(ctx context.Context, request validationRequest) validationResult {
 	if result, err := v.serve(ctx, v.Config.Name, request); err == nil {
 		return result
 	}
 
 	for host := range v.Store.State().Hosts() {
-		if _, ok := findVersion(host.Postgres, major); !ok || host.Name == v.Config.Name {
+		if _, ok := findVersion(host.Postgres, request.Version); !ok || host.Name == v.Config.Name {
 			continue
 		}
 		var result validationResult
@@ -84,6 +116,9 @@ func (v *ParameterValidator) serve(ctx context.Context, _ string, r validationRe
 	}
 
 	problems := catalog.Validate(r.Parameters)
+	if r.ForSessions {
+		problems = append(problems, catalog.ValidateContexts(r.Parameters)...)
+	}
 	if _, known := catalog[pgconfig.OutputPlugins]; !known {
 		r.Parameters, _ = pgconfig.WithoutOutputPlugins(r.Parameters)
 	}

@@ -176,6 +176,7 @@ func (h *handlers) compare(ctx context.Context, p *feature.Plan, out *api.Cluste
 	for _, problem := range preview.Problems {
 		refused = append(refused, problem.At("spec.postgresql.parameters."+problem.Field))
 	}
+	refused = append(refused, h.Parameters.validateSessionDefaults(ctx, current, wanted)...)
 
 	lacking, warnings := checkHosts(state, current, wanted)
 	refused = append(refused, lacking...)

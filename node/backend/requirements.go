@@ -38,6 +38,8 @@ func checkHosts(state *raftstore.State, current, wanted *model.Cluster) (refused
 		undemanding.Spec.Parameters = nil
 		undemanding.Spec.HBA = nil
 		undemanding.Spec.PreparedDatabases = nil
+		undemanding.Spec.DatabaseOptions = nil
+		undemanding.Spec.RoleOptions = nil
 		undemanding.Spec.Slots = nil
 		if possible, _ := place(state, limits, &undemanding); len(possible.Add) > len(plan.Add) {
 			plan = possible

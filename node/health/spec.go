@@ -239,6 +239,7 @@ func (h *Check) pendingChange(i *model.Instance) (api.Problem, bool) {
 		return api.Problem{
 			Code:    codeSpecPending,
 			Message: i.Name + " has not applied the current spec yet",
+			Reason:  live.RolesError,
 			Hint:    "if this persists, see pgctl events " + h.Cluster.Name,
 		}, true
 	case reachable && live.LimitsRaised && !h.restartWaits:

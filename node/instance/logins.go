@@ -24,24 +24,20 @@ func withLogins(spec roles.Spec) roles.Spec {
 			continue
 		}
 
-		if password == "" || slices.Contains(flags, "NOLOGIN") {
-			spec.Users[name] = []string{"NOLOGIN"}
-			continue
+		// A retired login keeps the rest, for the sessions that it still has.
+		spec.Users[name] = []string{"NOLOGIN"}
+		if password != "" && !slices.Contains(flags, "NOLOGIN") {
+			spec.Users[name] = nil
+			spec.Passwords[name] = password
 		}
-
-		if spec.MemberOf == nil {
-			spec.MemberOf = map[string][]string{}
-		}
-		if spec.Settings == nil {
-			spec.Settings = map[string]map[string]string{}
-		}
-
-		spec.Users[name] = nil
-		spec.Passwords[name] = password
 		spec.MemberOf[name] = []string{login.Role}
-		// The settings of the original role apply only to sessions that log in as it.
+
+		// The settings and the limit of the original role apply only to sessions that log in as it.
 		spec.Settings[name] = map[string]string{"role": login.Role}
 		maps.Copy(spec.Settings[name], spec.Settings[login.Role])
+		if limit, isLimited := spec.ConnectionLimits[login.Role]; isLimited {
+			spec.ConnectionLimits[name] = limit
+		}
 	}
 	return spec
 }

@@ -3,12 +3,10 @@ package instance
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
-	"slices"
 	"time"
-
-	"github.com/jackc/pgx/v5"
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
@@ -42,12 +40,12 @@ func (r *roleReconciler) Reconcile(ctx context.Context, task node.Task) error {
 		return err
 	}
 
-	spec := r.desired(task.Cluster.Spec)
+	spec := r.desired(&task.Cluster)
 	err := r.reconcile(ctx, task, spec)
 
 	hasPasswords := err == nil
 	if !hasPasswords && r.state.snapshot().settings.passwords != r.fetchedIndex { // the failure may concern the rest
-		_, failed := r.apply(ctx, roles.Spec{Users: spec.Users, Passwords: spec.Passwords}, nil, false)
+		_, failed := r.apply(ctx, roles.Spec{Users: spec.Users, Passwords: spec.Passwords}, false)
 		hasPasswords = failed == nil
 	}
 	if hasPasswords {
@@ -57,12 +55,7 @@ func (r *roleReconciler) Reconcile(ctx context.Context, task node.Task) error {
 }
 
 func (r *roleReconciler) reconcile(ctx context.Context, task node.Task, spec roles.Spec) error {
-	prepared := task.Cluster.Spec.PreparedDatabases
-	if task.Cluster.IsSubscriber() { // the copy creates its databases
-		spec.Databases = nil
-		prepared = nil
-	}
-	desired := fmt.Sprint(spec, prepared, task.View.Leadership.Epoch)
+	desired := fmt.Sprint(spec, task.View.Leadership.Epoch)
 	if task.Unchanged && !r.pass.audit && desired == r.applied && r.databasesDue == 0 {
 		return nil
 	}
@@ -76,25 +69,33 @@ func (r *roleReconciler) reconcile(ctx context.Context, task node.Task, spec rol
 		r.databasesDue = r.now() + databaseGracePeriod
 	}
 	changeDue := r.databasesDue != 0 && (task.Requested || r.now() >= r.databasesDue)
-	preparedRequested := task.Requested && len(prepared) > 0
-	withDatabases := desired != r.applied || changeDue || preparedRequested
+	contentsRequested := task.Requested && len(spec.Contents) > 0
+	withDatabases := desired != r.applied || changeDue || contentsRequested
 	if !withDatabases {
 		if version.Roles == r.compared.Roles {
 			return nil
 		}
 		spec.Databases = nil
-		prepared = nil
+		spec.Contents = nil
 	}
 
-	changed, err := r.apply(ctx, spec, prepared, desired == r.applied)
+	changed, err := r.apply(ctx, spec, desired == r.applied)
 	if changed { // undoing the change could bring the same version back
 		version = roles.Version{}
 	}
 	if err != nil {
-		r.errs.report(model.EventSpecFailed, err)
+		if withDatabases { // a request is not repeated
+			r.databasesDue = r.now()
+		}
 		r.state.locked(func(st *protocolState) { st.settings.appliedRevision = 0 })
+		if errors.Is(err, roles.ErrUnfinished) {
+			return errSkipRemaining
+		}
+		r.errs.report(model.EventSpecFailed, err)
+		r.pass.update(func(s *settingsStatus) { s.rolesError = shorten(err.Error()) })
 		return err
 	}
+	r.pass.update(func(s *settingsStatus) { s.rolesError = "" })
 
 	r.applied = desired
 	r.compared.Roles = version.Roles
@@ -132,7 +133,8 @@ func (r *roleReconciler) fetchPasswords(ctx context.Context) error {
 
 // desired adds the default superuser to the spec's roles. A cluster that was adopted or began as a standby cluster has
 // no password for it, and keeps the role as its source had it.
-func (r *roleReconciler) desired(spec model.ClusterSpec) roles.Spec {
+func (r *roleReconciler) desired(c *model.Cluster) roles.Spec {
+	spec := c.Spec
 	users := map[string][]string{}
 	if r.passwords[config.DefaultSuperuser] != "" {
 		users[config.DefaultSuperuser] = []string{
@@ -140,7 +142,7 @@ func (r *roleReconciler) desired(spec model.ClusterSpec) roles.Spec {
 		}
 	}
 
-	desired := roles.Declared(spec)
+	desired := declared(c)
 	maps.Copy(users, desired.Users)
 	if spec.Pooler.Enabled() {
 		users[spec.Pooler.User] = nil
@@ -156,24 +158,23 @@ func (r *roleReconciler) desired(spec model.ClusterSpec) roles.Spec {
 	return withLogins(desired)
 }
 
-// apply applies spec and records each change as an event. reverting means that spec has been applied before.
-func (r *roleReconciler) apply(
-	ctx context.Context, spec roles.Spec, prepared map[string]model.PreparedDatabase, reverting bool,
-) (changed bool, err error) {
-	changes, err := r.pg.Alter(ctx, "postgres", func(conn *pgx.Conn) ([]string, error) {
-		return roles.Apply(ctx, conn, spec)
-	})
-	for _, name := range slices.Sorted(maps.Keys(prepared)) {
-		if err != nil {
-			break
-		}
-		var more []string
-		more, err = r.pg.Alter(ctx, name, func(conn *pgx.Conn) ([]string, error) {
-			return roles.Prepare(ctx, conn, name, prepared[name])
-		})
-		changes = append(changes, more...)
+// declared leaves to the copy of a subscriber all that it brings.
+func declared(c *model.Cluster) roles.Spec {
+	if !c.IsSubscriber() {
+		s := roles.Declared(c.Spec)
+		s.Cluster = model.BaseName(c.Name)
+		return s
 	}
 
+	s := roles.Declared(model.ClusterSpec{Users: c.Spec.Users, PreparedDatabases: c.Spec.PreparedDatabases})
+	s.Databases = nil
+	s.Contents = nil
+	return s
+}
+
+// apply applies spec and records each change as an event. reverting means that spec has been applied before.
+func (r *roleReconciler) apply(ctx context.Context, spec roles.Spec, reverting bool) (changed bool, err error) {
+	changes, err := roles.Reconcile(ctx, r.pg.Alter, spec)
 	for _, change := range changes {
 		if reverting {
 			r.eventf(model.SeverityWarning, model.EventSpecRestored, "reverted a change made with SQL: %s", change)

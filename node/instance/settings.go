@@ -26,6 +26,7 @@ type settingsStatus struct {
 	limitsRaised        bool     // a standby has higher limits than declared, to match its primary
 	upstreamUnreachable bool     // see model.InstanceDetails
 	upstreamError       string   // see model.InstanceDetails.UpstreamError
+	rolesError          string   // see model.InstanceDetails
 	vacuumBlocker       string   // replication slot that holds back VACUUM
 	passwords           uint64   // see model.InstanceDetails.AppliedPasswords
 	replicationPassword uint64
@@ -63,6 +64,7 @@ func (s *settingsStatus) report(obs *ha.Observation) {
 	details := &obs.Details
 	details.AppliedPasswords = s.passwords
 	details.AppliedReplicationPassword = s.replicationPassword
+	details.RolesError = s.rolesError
 	details.SpecError = cmp.Or(s.rejection, s.ignored)
 	details.SpecErrorRevision = 0
 	if details.SpecError != "" {

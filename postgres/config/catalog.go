@@ -58,6 +58,18 @@ func (c Catalog) Validate(params map[string]string) []error {
 	return errs
 }
 
+// ValidateContexts returns a *model.Error for each known parameter that cannot be the default of a role or database,
+// sorted by name.
+func (c Catalog) ValidateContexts(params map[string]string) (errs []error) {
+	for _, name := range slices.Sorted(maps.Keys(params)) {
+		if p, known := c[strings.ToLower(name)]; known && p.Context != "user" && p.Context != "superuser" {
+			errs = append(errs, invalidParameter(name, "cannot be set for one role or database").
+				WithHint("set it in spec.postgresql.parameters"))
+		}
+	}
+	return errs
+}
+
 // SplitNumbers returns, as NAME=VALUE, the numeric parameters whose validity depends on no other, and a copy of params
 // in which their values are empty. PostgreSQL accepts params if it accepts each number, and the rest with any numbers.
 func (c Catalog) SplitNumbers(params map[string]string) (rest map[string]string, numbers []string) {

@@ -38,19 +38,15 @@ func TestDeclaredRoles(t *testing.T) {
 // declare applies the roles and prepared databases of spec.
 func (n *node) declare(spec model.ClusterSpec) []string {
 	n.c.t.Helper()
-	ctx := n.c.ctx
-	changes, err := n.Alter(ctx, "postgres", func(conn *pgx.Conn) ([]string, error) {
-		return roles.Apply(ctx, conn, roles.Declared(spec))
-	})
+	changes, err := n.tryToDeclare(spec)
 	n.must(err)
-	for name, database := range spec.PreparedDatabases {
-		more, err := n.Alter(ctx, name, func(conn *pgx.Conn) ([]string, error) {
-			return roles.Prepare(ctx, conn, name, database)
-		})
-		n.must(err)
-		changes = append(changes, more...)
-	}
 	return changes
+}
+
+func (n *node) tryToDeclare(spec model.ClusterSpec) ([]string, error) {
+	declared := roles.Declared(spec)
+	declared.Cluster = "shop"
+	return roles.Reconcile(n.c.ctx, n.Alter, declared)
 }
 
 func (n *node) admit(members map[string]bool) ([]string, error) {
@@ -129,8 +125,8 @@ func testPreparedDatabase(t *testing.T, n *node) {
 		(select rolconfig[1] from pg_roles where rolname = 'shop_reader_user'),
 		(select rolconfig[1] from pg_roles where rolname = 'shop_data_reader_user'),
 		(select count(*) from pg_roles where rolname ~ '^shop_' and rolcanlogin))`).Scan(&got))
-	const want = `bloom geo, cube public, earthdistance geo, plpgsql pg_catalog; search_path="$user", "Plain", data; ` +
-		`search_path="$user", data; 6`
+	const want = `bloom geo, cube public, earthdistance geo, plpgsql pg_catalog; ` +
+		`search_path="$user", "Plain", data, public, geo; search_path="$user", data, public, geo; 6`
 	if got != want {
 		t.Errorf("got %s\nwant %s", got, want)
 	}
@@ -282,9 +278,8 @@ func testExtensionBesideForeignCode(t *testing.T, n *node) {
 	n.must(err)
 	defer conn.Close(ctx)
 	install := func(extension string) error {
-		_, err := n.Alter(ctx, "shop", func(conn *pgx.Conn) ([]string, error) {
-			return roles.Prepare(ctx, conn, "shop", model.PreparedDatabase{Extensions: map[string]string{extension: "own"}})
-		})
+		shop := model.PreparedDatabase{Extensions: map[string]string{extension: "own"}}
+		_, err := n.tryToDeclare(model.ClusterSpec{PreparedDatabases: map[string]model.PreparedDatabase{"shop": shop}})
 		return err
 	}
 	exec := func(sql string) {

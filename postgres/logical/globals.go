@@ -37,6 +37,8 @@ const globalsSQL = `with roles as (select * from ROLES where rolname !~ '^pg_' a
 		format('alter role %I nologin', rolname), false from roles
 	union all select rolname, 'comment on ' || rolname,
 		format('comment on role %I is %L', rolname, shobj_description(oid, 'pg_authid')), '', false from roles
+	union all select '', 'record of what the manifest has set', format('comment on role %I is %L', rolname,
+		shobj_description(oid, 'pg_authid')), '', false from pg_roles where rolname = '` + config.AgentRole + `' and $3
 	union all select rolname, format('membership of %s in %s', rolname, roleid::regrole),
 		format('revoke %s from %I cascade; grant %1$s to %2$I %s', roleid::regrole, rolname, OPTIONS),
 		format('revoke %s from %I cascade', roleid::regrole, rolname), true

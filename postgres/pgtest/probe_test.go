@@ -61,15 +61,23 @@ func (p probed) prepareDatabase(t *testing.T) {
 		Schemas:    map[string]model.PreparedSchema{"data": {DefaultRoles: true}},
 		Extensions: map[string]string{"citext": "public", "pg_buffercache": "data"},
 	}
-	spec := roles.Declared(model.ClusterSpec{PreparedDatabases: map[string]model.PreparedDatabase{"shop": database}})
+	declared := model.ClusterSpec{
+		Users:             map[string][]string{"app": nil},
+		PreparedDatabases: map[string]model.PreparedDatabase{"postgres": database},
+		DatabaseOptions: map[string]model.DatabaseOptions{
+			"postgres": {Access: map[string]model.DatabaseAccess{"app": model.WriteAccess}},
+		},
+	}
+	spec := roles.Declared(declared)
 	spec.Databases = nil
 	_, err := roles.Apply(t.Context(), p.conn, spec)
 	must(t, err)
-	_, err = roles.Prepare(t.Context(), p.conn, "shop", database)
+	p.SQL("grant create on database postgres to postgres_owner")
+	_, err = roles.Prepare(t.Context(), p.conn, spec.Contents["postgres"])
 	must(t, err)
 
 	database.Extensions["pageinspect"] = "public"
-	_, err = roles.Prepare(t.Context(), p.conn, "shop", database)
+	_, err = roles.Prepare(t.Context(), p.conn, roles.Declared(declared).Contents["postgres"])
 	if err == nil || !strings.Contains(err.Error(), "belongs to "+pgtest.ProbeOwner) {
 		t.Errorf("an extension that is not trusted, beside the owner's functions: %v", err)
 	}
@@ -98,7 +106,7 @@ func (p probed) rebuildIndexes(t *testing.T) {
 
 func (p probed) installLookup(t *testing.T) {
 	p.SQL("create role pooler")
-	spec := model.Pooler{Schema: "pooler", User: "pooler"}
+	spec := model.Pooler{Schema: model.LookupSchema, User: "pooler"}
 	must(t, pooler.InstallLookup(t.Context(), p.conn, spec))
 	_, err := pooler.RepairRole(t.Context(), p.conn, spec)
 	must(t, err)

@@ -9,11 +9,13 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/session"
 )
 
 const (
 	codeLockTimeout = "55P03" // lock_not_available
+	codeNoTable     = "42P01" // undefined_table
 	maxErrors       = 5       // reported by one operation
 )
 
@@ -23,6 +25,7 @@ type role struct {
 	verifier    string
 	memberships []membership
 	settings    map[string]string // by lower-case name; for all databases
+	limit       *int              // of connections
 	hasMembers  bool
 	person      bool // has personComment
 	created     bool // by this editor
@@ -33,6 +36,11 @@ type membership struct {
 	Group, Grantor string
 	Admin          bool
 }
+
+// SettingsSQL returns rows of pg_db_role_setting as one JSON object, with the names in lower case. It lacks the WHERE
+// clause.
+const SettingsSQL = `select json_object_agg(lower(split_part(s, '=', 1)), substr(s, strpos(s, '=') + 1))
+	from pg_db_role_setting, unnest(setconfig) s`
 
 // readRoles returns all roles by name.
 func readRoles(ctx context.Context, conn *pgx.Conn) (map[string]*role, error) {
@@ -46,8 +54,7 @@ func readRoles(ctx context.Context, conn *pgx.Conn) (map[string]*role, error) {
 		(select json_agg(json_build_object('Group', pg_get_userbyid(roleid), 'Admin', admin_option,
 				'Grantor', (select g.rolname from pg_authid g where g.oid = grantor)))
 			from pg_auth_members where member = r.oid),
-		(select json_object_agg(lower(split_part(s, '=', 1)), substr(s, strpos(s, '=') + 1))
-			from pg_db_role_setting, unnest(setconfig) s where setrole = r.oid and setdatabase = 0),
+		(`+SettingsSQL+` where setrole = r.oid and setdatabase = 0), nullif(rolconnlimit, -1),
 		exists (select from pg_auth_members where roleid = r.oid),
 		shobj_description(r.oid, 'pg_authid') is not distinct from $1
 		from pg_authid r`, personComment)
@@ -60,7 +67,8 @@ func readRoles(ctx context.Context, conn *pgx.Conn) (map[string]*role, error) {
 	for rows.Next() {
 		var name string
 		var r role
-		if err := rows.Scan(&name, &r.verifier, &r.flags, &r.memberships, &r.settings, &r.hasMembers, &r.person); err != nil {
+		err := rows.Scan(&name, &r.verifier, &r.flags, &r.memberships, &r.settings, &r.limit, &r.hasMembers, &r.person)
+		if err != nil {
 			return nil, err
 		}
 		all[name] = &r
@@ -68,25 +76,49 @@ func readRoles(ctx context.Context, conn *pgx.Conn) (map[string]*role, error) {
 	return all, rows.Err()
 }
 
+type database struct {
+	Owner    string
+	Settings map[string]string // for all roles
+}
+
+// catalog is what the shared catalogs say.
+type catalog struct {
+	roles     map[string]*role
+	databases map[string]database
+	bootstrap string // the role that initdb created
+	ledger    ledger
+}
+
+func readCatalog(ctx context.Context, conn *pgx.Conn) (c catalog, err error) {
+	c.roles, err = readRoles(ctx, conn)
+	if err != nil {
+		return c, err
+	}
+
+	var comment string
+	err = conn.QueryRow(ctx, `select pg_get_userbyid(10)::text,
+		coalesce(shobj_description(to_regrole($1), 'pg_authid'), ''),
+		json_object_agg(datname, json_build_object('Owner', pg_get_userbyid(datdba),
+			'Settings', (`+SettingsSQL+` where setrole = 0 and setdatabase = d.oid)))
+		from pg_database d`, config.AgentRole).Scan(&c.bootstrap, &comment, &c.databases)
+	c.ledger = parseLedger(comment)
+	return c, err
+}
+
 // editor executes changes, and collects their descriptions and errors.
 type editor struct {
-	conn      *pgx.Conn
-	roles     map[string]*role // kept up to date with the changes that later ones depend on
-	bootstrap string           // the role that initdb created
-	changes   []string
-	errs      []error
-	stopped   bool // further statements would fail too, or wait for the same lock
+	catalog // kept up to date with the changes that later ones depend on
+
+	conn       *pgx.Conn
+	changes    []string
+	errs       []error
+	stopped    bool // further statements would fail too, or wait for the same lock
+	unfinished bool // see ErrUnfinished
 }
 
 func newEditor(ctx context.Context, conn *pgx.Conn) (*editor, error) {
-	all, err := readRoles(ctx, conn)
-	if err != nil {
-		return nil, err
-	}
-
-	e := &editor{conn: conn, roles: all}
-	err = conn.QueryRow(ctx, "select pg_get_userbyid(10)::text").Scan(&e.bootstrap)
-	return e, err
+	c, err := readCatalog(ctx, conn)
+	return &editor{catalog: c, conn: conn}, err
 }
 
 // exec reports whether sql succeeded. Several statements form one transaction.
@@ -120,7 +152,20 @@ func (e *editor) roleChanged(name, change string) {
 	}
 }
 
+// include adds the result of another editor.
+func (e *editor) include(changes []string, err error) {
+	e.changes = append(e.changes, changes...)
+	if errors.Is(err, ErrUnfinished) {
+		e.unfinished = true
+	} else if err != nil {
+		e.errs = append(e.errs, err)
+	}
+}
+
 func (e *editor) result() ([]string, error) {
+	if e.unfinished && len(e.errs) == 0 {
+		return e.changes, ErrUnfinished
+	}
 	if more := len(e.errs) - maxErrors; more > 0 {
 		e.errs = append(e.errs[:maxErrors], fmt.Errorf("and %d more errors", more))
 	}

@@ -78,16 +78,18 @@ func (e *editor) claim(ctx context.Context, name string, p People) bool {
 }
 
 func (e *editor) admit(ctx context.Context, name string, p People) {
-	e.setParameters(ctx, name, p.Settings)
+	for _, setting := range settingsOf(name, "", p.Settings) {
+		e.assign(ctx, setting)
+	}
 	e.removePassword(ctx, name)
-	e.grant(ctx, name, false, p.LoginGroup)
+	e.assign(ctx, membershipOf(name, p.LoginGroup, false))
 
 	if p.Members[name] {
 		e.setAttributes(ctx, name, []string{"SUPERUSER"}, "")
 		return
 	}
 	if p.AdminGroup != "" {
-		e.grant(ctx, name, false, p.AdminGroup)
+		e.assign(ctx, membershipOf(name, p.AdminGroup, false))
 	}
 	e.setAttributes(ctx, name, nil, "")
 }

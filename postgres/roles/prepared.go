@@ -16,38 +16,6 @@ import (
 	"github.com/pgctl/pgctl/postgres/session"
 )
 
-// Declared returns the roles, memberships and databases that a cluster's spec declares, without passwords.
-func Declared(spec model.ClusterSpec) Spec {
-	s := Spec{
-		Users:     spec.Roles(),
-		Databases: spec.AllDatabases(),
-		MemberOf:  map[string][]string{},
-		AdminOf:   map[string][]string{},
-		Settings:  map[string]map[string]string{},
-	}
-
-	for name, database := range spec.PreparedDatabases {
-		sets := database.RoleSets(name)
-		for _, set := range sets {
-			searchPath := sortedKeys(database.Schemas)
-			if set.Schema != "" {
-				searchPath = []string{set.Schema}
-				s.AdminOf[sets[0].Owner()] = append(s.AdminOf[sets[0].Owner()], set.WithUser(set.Owner())...)
-			}
-
-			for role := range set.Roles() {
-				s.Settings[role] = map[string]string{"search_path": "$user, " + strings.Join(searchPath, ", ")}
-				if group, isUser := strings.CutSuffix(role, model.UserSuffix); isUser {
-					s.MemberOf[role] = []string{group}
-				}
-			}
-			s.MemberOf[set.Writer()] = []string{set.Reader()}
-			s.AdminOf[set.Owner()] = slices.Concat(set.WithUser(set.Reader()), set.WithUser(set.Writer()))
-		}
-	}
-	return s
-}
-
 // privilege is a default privilege: what grantee gets on the objects of a kind that creator makes in schema. Without a
 // creator, it is a privilege on the schema itself.
 type privilege struct {
@@ -103,9 +71,9 @@ func defaultPrivileges(creators model.RoleSet, schema string, grantees model.Rol
 	return all
 }
 
-// wantedPrivileges returns the privileges of a prepared database. The database's roles reach into every schema, and a
+// preparedPrivileges returns the privileges of a prepared database. The database's roles reach into every schema, and a
 // schema's roles into that schema, whichever of the owners creates an object.
-func wantedPrivileges(name string, database model.PreparedDatabase) []privilege {
+func preparedPrivileges(name string, database model.PreparedDatabase) []privilege {
 	sets := database.RoleSets(name)
 	all := defaultPrivileges(sets[0], "", sets[0])
 	use := func(schema string, set model.RoleSet) {
@@ -124,31 +92,20 @@ func wantedPrivileges(name string, database model.PreparedDatabase) []privilege 
 	return all
 }
 
-// Prepare creates the schemas, privileges and extensions of a prepared database, and revokes and drops nothing. conn
-// must be connected to that database, after Apply has created its roles. As in Apply, what fails does not hold up the
-// rest, and the changes are returned together with the errors.
-func Prepare(ctx context.Context, conn *pgx.Conn, name string, database model.PreparedDatabase) ([]string, error) {
+// Prepare creates the schemas, privileges and extensions of a database, and revokes and drops nothing. conn must be
+// connected to that database, after Apply has created its roles. As in Apply, what fails does not hold up the rest, and
+// the changes are returned together with the errors. It returns ErrUnfinished if that is all there is to say.
+func Prepare(ctx context.Context, conn *pgx.Conn, d Database) ([]string, error) {
 	e := &editor{conn: conn}
-	subject := "database " + name
-	sets := database.RoleSets(name)
+	subject := "database " + d.name
 	schemas, err := queryMap(ctx, conn, "select nspname, pg_get_userbyid(nspowner) from pg_namespace")
 	if err != nil {
 		return nil, err
 	}
 
-	owners := map[string]string{}
-	for _, schema := range database.Extensions {
-		if schemas[schema] == "" {
-			owners[schema] = sets[0].Owner()
-		}
-	}
-	for schema := range database.Schemas {
-		owners[schema] = sets[0].Owner()
-	}
-	for _, set := range sets[1:] {
-		owners[set.Schema] = set.Owner()
-	}
-
+	owners := maps.Clone(d.neededSchemas)
+	maps.DeleteFunc(owners, func(schema, _ string) bool { return schemas[schema] != "" })
+	maps.Copy(owners, d.schemas)
 	for _, schema := range sortedKeys(owners) {
 		sql := "alter schema %s owner to %s"
 		change := "%s: schema %s given to %s"
@@ -162,8 +119,11 @@ func Prepare(ctx context.Context, conn *pgx.Conn, name string, database model.Pr
 		}
 	}
 
-	e.grantMissing(ctx, subject, wantedPrivileges(name, database))
-	e.applyExtensions(ctx, subject, database.Extensions)
+	e.grantMissing(ctx, subject, d.privileges)
+	e.applyExtensions(ctx, subject, d)
+	if len(d.access) > 0 {
+		e.grantAccess(ctx, subject, d)
+	}
 	return e.result()
 }
 
@@ -191,9 +151,37 @@ func (e *editor) grantMissing(ctx context.Context, subject string, wanted []priv
 	}
 }
 
+// prerequisitesSQL returns the extensions that those in $1 require, with the schema that each must be in, or else that
+// of one which requires it. $2 has the schemas of $1.
+const prerequisitesSQL = `with recursive defaults as (select v.* from pg_available_extensions a
+		join pg_available_extension_versions v on (v.name, v.version) = (a.name, a.default_version)),
+	needed (name, schema) as (
+		select name collate "C", schema collate "C" from unnest($1::text[], $2::text[]) w (name, schema)
+		union select required.name::text, coalesce(required.schema::text, needed.schema)
+			from needed join defaults d on d.name = needed.name join defaults required on required.name = any (d.requires))
+	select name, min(schema) from needed where name <> all ($1::text[]) group by name`
+
+// addPrerequisites adds to the pending extensions those that they require, unless they are installed.
+func (e *editor) addPrerequisites(ctx context.Context, pending, installed map[string]string) error {
+	if len(pending) == 0 {
+		return nil
+	}
+
+	names := sortedKeys(pending)
+	var schemas []string
+	for _, name := range names {
+		schemas = append(schemas, pending[name])
+	}
+
+	required, err := queryMap(ctx, e.conn, prerequisitesSQL, names, schemas)
+	maps.DeleteFunc(required, func(name, _ string) bool { return installed[name] != "" })
+	maps.Copy(pending, required)
+	return err
+}
+
 // applyExtensions creates or moves extensions. One may require another, so it repeats while any succeeds. CASCADE
-// would put the required one into the wrong schema.
-func (e *editor) applyExtensions(ctx context.Context, subject string, wanted map[string]string) {
+// would put the required one into the wrong schema, and bypass the check for foreign code.
+func (e *editor) applyExtensions(ctx context.Context, subject string, d Database) {
 	current, err := queryMap(ctx, e.conn,
 		"select extname, nspname from pg_extension join pg_namespace n on n.oid = extnamespace")
 	if err != nil {
@@ -201,8 +189,12 @@ func (e *editor) applyExtensions(ctx context.Context, subject string, wanted map
 		return
 	}
 
-	pending := maps.Clone(wanted)
+	pending := maps.Clone(d.extensions)
 	maps.DeleteFunc(pending, func(name, schema string) bool { return current[name] == schema })
+	if err := e.addPrerequisites(ctx, pending, current); err != nil {
+		e.fail(subject, err)
+		return
+	}
 
 	earlierErrors := len(e.errs)
 	for before := 0; len(pending) != before && !e.stopped; {
@@ -213,7 +205,7 @@ func (e *editor) applyExtensions(ctx context.Context, subject string, wanted map
 			schema := pending[name]
 			var done bool
 			if current[name] == "" {
-				done = e.createExtension(ctx, about, name, schema)
+				done = e.createExtension(ctx, about, name, schema, d.owner)
 			} else {
 				done = e.exec(ctx, about, "alter extension "+session.Quote(name)+" set schema "+session.Quote(schema))
 			}
@@ -225,9 +217,10 @@ func (e *editor) applyExtensions(ctx context.Context, subject string, wanted map
 	}
 }
 
-// createExtension installs an extension unless there is foreign code. A lock keeps new code out meanwhile. It
-// also holds up the DDL of applications, so it is taken only if the check has passed without it.
-func (e *editor) createExtension(ctx context.Context, subject, name, schema string) bool {
+// createExtension installs a trusted extension as the owner of the database, who can then restore its own dump. Another
+// is installed unless there is foreign code. A lock keeps new code out meanwhile. It also holds up the DDL of
+// applications, so it is taken only if the check has passed without it.
+func (e *editor) createExtension(ctx context.Context, subject, name, schema, owner string) bool {
 	create := "create extension " + session.Quote(name) + " schema " + session.Quote(schema)
 	var risky bool
 	err := e.conn.QueryRow(ctx, `select exists(select from pg_available_extensions a join pg_available_extension_versions v
@@ -237,7 +230,7 @@ func (e *editor) createExtension(ctx context.Context, subject, name, schema stri
 		return false
 	}
 	if !risky {
-		return e.exec(ctx, subject, create)
+		return e.exec(ctx, subject, "set local role "+session.Quote(owner)+"; "+create)
 	}
 
 	if err := e.checkForeignCode(ctx, name, schema); err != nil {
@@ -292,8 +285,8 @@ func (e *editor) awaitWriters(ctx context.Context) error {
 }
 
 // queryMap runs a query that returns keys and values.
-func queryMap(ctx context.Context, conn *pgx.Conn, sql string) (map[string]string, error) {
-	rows, _ := conn.Query(ctx, sql) // rows has the error
+func queryMap(ctx context.Context, conn *pgx.Conn, sql string, args ...any) (map[string]string, error) {
+	rows, _ := conn.Query(ctx, sql, args...) // rows has the error
 	result := map[string]string{}
 	var key, value string
 	_, err := pgx.ForEachRow(rows, []any{&key, &value}, func() error {

@@ -4,7 +4,6 @@ package roles
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -16,17 +15,27 @@ import (
 	"github.com/pgctl/pgctl/postgres/session"
 )
 
-// Spec lists the desired roles and databases. Memberships and settings that it does not mention are left alone.
+// Spec lists the desired roles and databases. Memberships and settings that it does not mention are left alone, unless
+// they were made for an earlier Spec with the same Cluster.
 type Spec struct {
+	// Cluster is the name under which changes are recorded, to be taken back later. Without one, nothing is.
+	Cluster string
+
 	Users     map[string][]string // role → flags: SUPERUSER, CREATEDB, NOLOGIN …
 	Passwords map[string]string   // role → password; if absent, the password is left unchanged
 	Databases map[string]string   // database → owner
+	Contents  map[string]Database // by name; only Reconcile applies them
 
 	// The keys of these maps need not be in Users. A key that is no existing role is skipped.
-	MemberOf    map[string][]string          // role → groups
-	AdminOf     map[string][]string          // role → groups that it gets WITH ADMIN OPTION, once they exist
-	NotMemberOf map[string][]string          // role → groups to revoke
-	Settings    map[string]map[string]string // role → parameter → value
+	MemberOf         map[string][]string          // role → groups
+	AdminOf          map[string][]string          // role → groups that it gets WITH ADMIN OPTION, once they exist
+	NotMemberOf      map[string][]string          // role → groups to revoke
+	Settings         map[string]map[string]string // role → parameter → value
+	ConnectionLimits map[string]int
+
+	databaseSettings map[string]map[string]string
+	groups           []string      // those of Users that stand for a model.DatabaseAccess
+	revocable        map[fact]bool // the opposite of entry.Lasting
 }
 
 // flagColumns maps the role attributes allowed in a manifest to their pg_authid columns.
@@ -74,6 +83,34 @@ func CheckFlags(name string, flags []string) error {
 	return err
 }
 
+// An AlterFunc calls change with a superuser's session in a database of an open primary; see control.Handle.Alter.
+type AlterFunc func(ctx context.Context, database string, change func(*pgx.Conn) ([]string, error)) ([]string, error)
+
+// Reconcile is [Apply] followed by [Prepare] for each of s.Contents, and has their results. It also drops the groups
+// of access that has been taken back.
+func Reconcile(ctx context.Context, alter AlterFunc, s Spec) (applied []string, err error) {
+	return alter(ctx, "postgres", func(conn *pgx.Conn) ([]string, error) {
+		e, err := newEditor(ctx, conn)
+		if err != nil {
+			return nil, err
+		}
+
+		needed, obsolete := e.apply(ctx, s)
+		for _, name := range sortedKeys(s.Contents) {
+			if _, exists := e.databases[name]; exists && !e.stopped {
+				e.include(alter(ctx, name, func(conn *pgx.Conn) ([]string, error) {
+					return Prepare(ctx, conn, s.Contents[name])
+				}))
+			}
+		}
+
+		if s.Cluster != "" {
+			e.record(ctx, s.Cluster, slices.Concat(needed, e.dropGroups(ctx, alter, obsolete)))
+		}
+		return e.result()
+	})
+}
+
 // Apply creates or alters roles and databases to match s, and returns a description of each change made. A role or
 // database that fails does not hold up the others. conn must come from control.Handle.Connect to database postgres
 // on an open primary.
@@ -83,31 +120,38 @@ func Apply(ctx context.Context, conn *pgx.Conn, s Spec) (applied []string, err e
 		return nil, err
 	}
 
+	e.apply(ctx, s)
+	return e.result()
+}
+
+// apply returns the entries of the ledger that s needs, and the obsolete ones that it has not taken back.
+func (e *editor) apply(ctx context.Context, s Spec) (needed, obsolete []entry) {
+	if s.Cluster != "" {
+		needed, obsolete = e.settle(s)
+		if !e.record(ctx, s.Cluster, slices.Concat(needed, obsolete)) {
+			e.stopped = true // a change without an entry could not be taken back
+			return needed, obsolete
+		}
+	}
+
 	for _, name := range sortedKeys(s.Users) {
 		if r := e.roles[name]; r != nil && r.person { // the person must not keep the role's new privileges
 			e.release(ctx, name)
 		}
 		e.setAttributes(ctx, name, s.Users[name], s.Passwords[name])
 	}
-
-	for _, name := range sortedKeys(s.NotMemberOf) {
-		e.revoke(ctx, name, s.NotMemberOf[name]...)
-	}
-	for _, name := range sortedKeys(s.MemberOf) {
-		e.grant(ctx, name, false, s.MemberOf[name]...)
-	}
-	for _, name := range sortedKeys(s.AdminOf) {
-		missing := func(group string) bool { return e.roles[group] == nil }
-		e.grant(ctx, name, true, slices.DeleteFunc(slices.Clone(s.AdminOf[name]), missing)...)
-	}
-
-	for _, name := range sortedKeys(s.Settings) {
-		e.setParameters(ctx, name, s.Settings[name])
-	}
 	for _, name := range sortedKeys(s.Databases) {
 		e.applyDatabase(ctx, name, s.Databases[name])
 	}
-	return e.result()
+
+	obsolete = e.takeBack(ctx, obsolete) // first, since a membership may be turned around
+	for _, name := range sortedKeys(s.NotMemberOf) {
+		e.revoke(ctx, name, s.NotMemberOf[name]...)
+	}
+	for _, a := range s.assignments() {
+		e.assign(ctx, a)
+	}
+	return needed, obsolete
 }
 
 // setAttributes creates a role or corrects its flags and password. An empty password is left unchanged.
@@ -167,27 +211,6 @@ func (e *editor) setAttributes(ctx context.Context, name string, words []string,
 	}
 }
 
-// grant makes an existing role a member of groups.
-func (e *editor) grant(ctx context.Context, name string, admin bool, groups ...string) {
-	r := e.roles[name]
-	for _, group := range groups {
-		satisfies := func(m membership) bool { return m.Group == group && (m.Admin || !admin) }
-		if r == nil || slices.ContainsFunc(r.memberships, satisfies) {
-			continue
-		}
-
-		sql := "grant " + session.Quote(group) + " to " + session.Quote(name)
-		if admin {
-			sql += " with admin option"
-		}
-		// PostgreSQL 15 would record pgctl's role as the grantor, and later versions reject that in a dump.
-		if e.exec(ctx, "role "+name, sql+" granted by "+session.Quote(e.bootstrap)) {
-			r.memberships = append(r.memberships, membership{Group: group, Admin: admin})
-			e.roleChanged(name, "member of "+group)
-		}
-	}
-}
-
 // revoke ends the memberships of a role in groups, regardless of the grantor.
 func (e *editor) revoke(ctx context.Context, name string, groups ...string) {
 	r := e.roles[name]
@@ -212,54 +235,18 @@ func (e *editor) revoke(ctx context.Context, name string, groups ...string) {
 	})
 }
 
-// listParameters take a list of identifiers. PostgreSQL would quote a single string as one element.
-var listParameters = []string{"search_path", "temp_tablespaces", "session_preload_libraries", "local_preload_libraries"}
-
-// setParameters sets the defaults of an existing role's sessions.
-func (e *editor) setParameters(ctx context.Context, name string, parameters map[string]string) {
-	r := e.roles[name]
-	if r == nil {
-		return
-	}
-
-	for _, parameter := range sortedKeys(parameters) {
-		key := strings.ToLower(parameter)
-		wanted := parameterValue(key, parameters[parameter])
-		if current, ok := r.settings[key]; ok && parameterValue(key, current) == wanted {
-			continue
-		}
-		if e.exec(ctx, "role "+name, "alter role "+session.Quote(name)+" set "+session.Quote(key)+" to "+wanted) {
-			e.roleChanged(name, key+" set")
-		}
-	}
-}
-
-// parameterValue returns value as an argument of SET.
-func parameterValue(parameter, value string) string {
-	if !slices.Contains(listParameters, parameter) {
-		return session.Literal(value)
-	}
-	items := strings.Split(value, ",")
-	for i, item := range items {
-		items[i] = session.Literal(strings.Trim(item, `" `))
-	}
-	return strings.Join(items, ", ")
-}
-
 func (e *editor) applyDatabase(ctx context.Context, name, owner string) {
-	var current string
 	subject := "database " + name
-	err := e.conn.QueryRow(ctx, `select pg_get_userbyid(datdba) from pg_database where datname = $1`, name).
-		Scan(&current)
-	switch {
-	case errors.Is(err, pgx.ErrNoRows):
+	switch current, exists := e.databases[name]; {
+	case !exists:
 		if e.exec(ctx, subject, "create database "+session.Quote(name)+" owner "+session.Quote(owner)+strategy(e.conn)) {
+			e.databases[name] = database{Owner: owner}
 			e.changed("%s created, owner %s", subject, owner)
 		}
-	case err != nil:
-		e.fail(subject, err)
-	case current != owner && e.exec(ctx, subject, "alter database "+session.Quote(name)+" owner to "+session.Quote(owner)):
-		e.changed("%s: owner %s instead of %s", subject, owner, current)
+	case current.Owner != owner:
+		if e.exec(ctx, subject, "alter database "+session.Quote(name)+" owner to "+session.Quote(owner)) {
+			e.changed("%s: owner %s instead of %s", subject, owner, current.Owner)
+		}
 	}
 }
 
