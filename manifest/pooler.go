@@ -18,12 +18,12 @@ const (
 	poolerExtensionPath = "spec.pgctl.connectionPooler"
 )
 
-// defaultPooler holds the operator's defaults (connection_pooler_* in its configuration).
+// defaultPooler holds the operator's defaults (connection_pooler_* in its configuration), apart from the schema.
 var defaultPooler = model.Pooler{
 	Instances:        2,
 	Mode:             model.PoolTransaction,
 	User:             "pooler",
-	Schema:           "pooler",
+	Schema:           model.LookupSchema,
 	MaxDBConnections: 60,
 }
 
@@ -52,7 +52,7 @@ var poolerSection = section{
 		}, text("Role with which PgBouncer looks up passwords; default pooler")),
 		use(poolerPath+".schema", func(r *reader, p *element) {
 			r.poolerName(p, &r.cluster.Spec.Pooler.Schema)
-		}, text("Schema of the lookup function; default pooler")),
+		}, text("Schema of the lookup function; by default one that dumps leave out")),
 		use(poolerPath+".maxDBConnections", func(r *reader, p *element) {
 			between(1, 100_000)(r, p, &r.cluster.Spec.Pooler.MaxDBConnections)
 		}, integer("Server connections per database, for all processes together; default 60")),
@@ -166,6 +166,10 @@ func (r *reader) checkPooler() {
 	if _, taken := spec.Roles()[p.User]; taken {
 		r.problem(r.at(poolerPath+".user"), model.Errorf(model.CodeInvalid, "role %s is also in spec.users", p.User).
 			WithHint("the pooler's role can read password hashes; give it another name"))
+	}
+	if p.Schema != model.LookupSchema {
+		r.warn(r.at(poolerPath+".schema"), "will be in every dump, which an owner can then restore only with "+
+			"--exclude-schema "+p.Schema+"; without this field, dumps have nothing of pgctl")
 	}
 	if len(spec.HBA) > 0 {
 		r.warn(r.at("spec.patroni.pg_hba"), "must admit pooled connections from the cluster's hosts; "+

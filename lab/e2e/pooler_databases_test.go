@@ -3,10 +3,13 @@ package e2e
 import (
 	"fmt"
 	"net/url"
+	"os"
 	"strings"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/pgctl/pgctl/api"
 )
 
 func pooledWithRules(rules string) string {
@@ -35,6 +38,48 @@ func TestPoolerAndUsersDatabases(t *testing.T) {
 	waitForResult(t, u.String(), "current_user", "app")
 }
 
+// newestPgBouncer is where scripts/install-test-deps puts that of Debian unstable.
+const newestPgBouncer = "/var/cache/pgctl-test/unstable-pgbouncer/usr/sbin"
+
+// From 1.21 on, PgBouncer looks passwords up in one database, so no other has to be prepared for it.
+func TestPoolerOfNewestVersion(t *testing.T) {
+	rareCase(t, "clients", ownPlayground)
+
+	if _, err := os.Stat(newestPgBouncer); err != nil {
+		t.Skip("run scripts/install-test-deps new_pgbouncer as root")
+	}
+	testbed.env = append(testbed.env, "PATH="+newestPgBouncer+":"+os.Getenv("PATH"))
+	if err := startPlayground(); err != nil {
+		t.Fatal(err)
+	}
+	apply(t, pooledManifest("transaction"))
+	waitHealthy(t, pooled, 2)
+
+	primary, host := primaryOf(t, pooled)
+	superuser := connectAsAgent(t, pooled, primary)
+	u := *poolerURL(t, host)
+	for _, name := range []string{"first", "second", "third"} {
+		mustExec(t, superuser, "create role "+name+" login password 'new'")
+		mustExec(t, superuser, "create database "+name+" template template0 owner "+name)
+		mustExec(t, superuser, "revoke connect on database "+name+" from public")
+		u.User = url.UserPassword(name, "new")
+		u.Path = "/" + name
+		if _, err := queryText(t, u.String(), "1"); err != nil {
+			t.Errorf("the first login to %s: %v", name, err)
+		}
+	}
+
+	checkPoolerLogins(t)
+	checkPoolersHideRestarts(t)
+	killed, host := primaryOf(t, pooled)
+	killHost(t, host)
+	eventually(t, "a login after the loss of "+killed, func() (bool, string) {
+		all := getJSON[api.DSN](t, "dsn", pooled, "--pooler", "--driver", "pgx", "-U", "third", "-d", "third").DSN
+		_, err := queryText(t, all+"&password=new", "txid_current()")
+		return err == nil, fmt.Sprint(err)
+	})
+}
+
 func checkPooledPasswordKinds(t *testing.T, superuser *pgx.Conn, host string) {
 	u := poolerURL(t, host)
 	if _, err := queryText(t, u.String(), "1"); err != nil || u.Query().Get("require_auth") != "scram-sha-256" {
@@ -52,7 +97,7 @@ func checkPooledPasswordKinds(t *testing.T, superuser *pgx.Conn, host string) {
 		t.Error("the pooler admits a wrong password")
 	}
 	var found bool
-	err := superuser.QueryRow(t.Context(), "select exists (select from pooler.user_lookup('blank'))").Scan(&found)
+	err := superuser.QueryRow(t.Context(), "select exists (select from pg_pgctl.user_lookup('blank'))").Scan(&found)
 	if err != nil || found {
 		t.Errorf("lookup of a role without a password: found = %t, error = %v", found, err)
 	}
@@ -74,11 +119,11 @@ func execIn(t *testing.T, conn *pgx.Conn, database, sql string) {
 func checkLookupIsRepaired(t *testing.T, superuser *pgx.Conn, u url.URL) {
 	faults := map[string]string{
 		"no_connect":  "revoke connect on database no_connect from public",
-		"no_schema":   "drop schema pooler cascade",
-		"no_function": "drop function pooler.user_lookup",
-		"no_usage":    "revoke usage on schema pooler from pooler",
-		"no_execute":  "revoke execute on function pooler.user_lookup from pooler",
-		"other_body": `create or replace function pooler.user_lookup(in i_username text, out uname text, out phash text)
+		"no_schema":   "drop schema pg_pgctl cascade",
+		"no_function": "drop function pg_pgctl.user_lookup",
+		"no_usage":    "revoke usage on schema pg_pgctl from pooler",
+		"no_execute":  "revoke execute on function pg_pgctl.user_lookup from pooler",
+		"other_body": `create or replace function pg_pgctl.user_lookup(in i_username text, out uname text, out phash text)
 			returns setof record language sql security definer as 'select null, null where false'`,
 		"hasty": `alter database hasty set statement_timeout = 1; alter database hasty set idle_session_timeout = 1;
 			alter database hasty set role = app; alter role app set statement_timeout = 0;

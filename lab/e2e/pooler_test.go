@@ -133,7 +133,7 @@ func checkPoolerLogins(t *testing.T) {
 			_ = conn.Close(t.Context())
 		}
 	}
-	if _, err := queryText(t, u.String(), "pooler.user_lookup('postgres')"); err == nil ||
+	if _, err := queryText(t, u.String(), "pg_pgctl.user_lookup('postgres')"); err == nil ||
 		!strings.Contains(err.Error(), "permission denied") {
 		t.Errorf("an application role called the lookup function: error = %v", err)
 	}

@@ -3,6 +3,8 @@ package compare
 import (
 	"cmp"
 	"fmt"
+
+	"github.com/pgctl/pgctl/model"
 )
 
 // objectClass says how to read the objects of one system catalog, whose row is called o. All fields are SQL. Columns
@@ -84,6 +86,7 @@ func (c objectClass) query() string {
 			) o (id, sub, relation, owner, acl, default_acl, properties, printed, texts, scope),
 			pg_identify_object(` + class + `, o.id, o.sub) i
 		where i.identity is not null and coalesce(i.schema, '') !~ '^"?(pg_temp|pg_toast|information_schema"?$)'
+			and trim('"' from i.schema) is distinct from '` + model.LookupSchema + `'
 			and not exists (select from pg_class where oid = o.relation and relpersistence = 't')`
 }
 

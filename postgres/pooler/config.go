@@ -42,6 +42,18 @@ type Config struct {
 	// SourceRanges are the addresses and CIDR blocks of the permitted clients, besides loopback. PostgreSQL sees only the
 	// pooler's address, so the pooler has to enforce them.
 	SourceRanges []string
+	// ReachesPostgres means that pg_hba.conf is sure to admit Spec.User to the database postgres.
+	ReachesPostgres bool
+}
+
+// lookupDatabase is another name for the database postgres, so that auth_query has a pool to itself.
+const lookupDatabase = "pgctl_lookup"
+
+// hasVersion121 reports whether PgBouncer knows auth_dbname and max_prepared_statements.
+func (c Config) hasVersion121() bool {
+	var major, minor int
+	_, err := fmt.Sscanf(c.Version, "%d.%d", &major, &minor)
+	return err == nil && (major > 1 || minor >= 21)
 }
 
 // ini renders pgbouncer.ini for a process that keeps its files in dir.
@@ -50,10 +62,19 @@ type Config struct {
 // changed since.
 func (c Config) ini(dir string, port int) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "; Written by pgctl; changes here are overwritten.\n[databases]\n* = host=%s port=%d\n\n[pgbouncer]\n",
-		c.ServerHost, c.ServerPort)
 	set := func(name string, value any) { fmt.Fprintf(&b, "%s = %v\n", name, value) }
 
+	// A database then admits logins before it has the function of auth_query, and whatever its privileges are.
+	hasLookupDatabase := c.hasVersion121() && c.ReachesPostgres
+
+	b.WriteString("; Written by pgctl; changes here are overwritten.\n[databases]\n")
+	server := fmt.Sprintf("host=%s port=%d", c.ServerHost, c.ServerPort)
+	set("*", server)
+	if hasLookupDatabase {
+		set(lookupDatabase, server+" dbname=postgres")
+	}
+
+	b.WriteString("\n[pgbouncer]\n")
 	set("listen_addr", c.Listen)
 	set("listen_port", port)
 	set("listen_backlog", 4096)
@@ -87,10 +108,12 @@ func (c Config) ini(dir string, port int) string {
 		}
 	}
 
-	// This comes last: a process that is older than the installed version stops reading there.
-	var major, minor int
-	if _, err := fmt.Sscanf(c.Version, "%d.%d", &major, &minor); err == nil && (major > 1 || minor >= 21) {
+	// These come last: a process that is older than the installed version stops reading there.
+	if c.hasVersion121() {
 		set(since121, parameters[since121])
+	}
+	if hasLookupDatabase {
+		set("auth_dbname", lookupDatabase)
 	}
 	return b.String()
 }

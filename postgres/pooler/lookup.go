@@ -14,10 +14,12 @@ import (
 // lookupSQL creates the function that auth_query calls, with the same name and result as the Zalando operator's.
 // Its arguments are the quoted schema and role.
 //
-// The function runs as a superuser, so it must not be in a schema that another role can change.
+// The function runs as a superuser, so it must not be in a schema that another role can change. The prefix of
+// model.LookupSchema needs allow_system_table_mods.
 const lookupSQL = `
 set local search_path = pg_catalog, pg_temp;
 set local lock_timeout = '5s';
+set local allow_system_table_mods = on;
 create schema if not exists %[1]s;
 alter schema %[1]s owner to current_user;
 drop function if exists %[1]s.user_lookup(text);
