@@ -44,7 +44,7 @@ type Target struct {
 }
 
 // DSNRequest holds the query parameters of GET /v1/clusters/{name}/dsn. An empty user or database is taken from the
-// cluster's spec.
+// cluster's spec, if that leaves only one choice.
 type DSNRequest struct {
 	Target
 	Driver Driver // empty: libpq
@@ -115,7 +115,7 @@ type DSN struct {
 	Service string `json:"service,omitempty"`
 	// ChannelBinding means that the string makes the server prove with SCRAM that it is this cluster.
 	ChannelBinding bool `json:"channelBinding,omitempty"`
-	// Warnings name the failovers that the driver will not follow with this string.
+	// Warnings name the failovers that the driver will not follow with this string, and names that are not declared.
 	Warnings []string `json:"warnings,omitempty"`
 	Meta
 }

@@ -8,7 +8,6 @@ package dsn
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"net"
 	"net/url"
 	"slices"
@@ -83,34 +82,6 @@ func HostLists(addresses Addresses, target api.Target) api.ConnStrings {
 	common, _ := Build(addresses, api.DSNRequest{Target: target, Via: api.ViaHosts, Driver: api.DriverPgx})
 	jdbc, _ := Build(addresses, api.DSNRequest{Target: target, Via: api.ViaHosts, Driver: api.DriverJDBC})
 	return api.ConnStrings{URI: common.DSN, Keywords: common.Keywords, JDBC: jdbc.DSN}
-}
-
-// WithDefaults fills in a missing database and user. It prefers the spec's only database and that database's owner,
-// and falls back to postgres.
-func WithDefaults(target api.Target, spec model.ClusterSpec) api.Target {
-	if target.Database == "" {
-		target.Database = "postgres"
-		databases := slices.Collect(maps.Keys(spec.Databases))
-		if len(databases) == 0 {
-			databases = slices.Collect(maps.Keys(spec.PreparedDatabases))
-		}
-		if len(databases) == 1 {
-			target.Database = databases[0]
-		}
-	}
-
-	// The owner of a prepared database is a group, which may have a login role.
-	owner := spec.AllDatabases()[target.Database]
-	logins := spec.RolesWithPasswords()
-	if slices.Contains(logins, owner+model.UserSuffix) && !slices.Contains(logins, owner) {
-		owner += model.UserSuffix
-	} else if _, declared := spec.Roles()[owner]; declared && !slices.Contains(logins, owner) {
-		owner = "postgres"
-	}
-
-	users := append(slices.Sorted(maps.Keys(spec.Users)), "postgres")
-	target.User = cmp.Or(target.User, owner, users[0])
-	return target
 }
 
 const useOneAddress = "give the cluster a virtual IP or a DNS name"

@@ -27,7 +27,8 @@ func dsnCommand() *command {
 			"The string remains valid after a failover. It uses the cluster's virtual IP or DNS name if there\n"+
 				"is one, and otherwise lists all instances and lets the driver find the primary.\n\n"+
 				"--format service prints a libpq connection service file with the services CLUSTER and CLUSTER-repl,\n"+
-				"for the given clusters or for all that have instances. The other formats take one cluster.",
+				"for the given clusters or for all that have instances. If the choice of a database is open,\n"+
+				"each gets its own: CLUSTER/DATABASE. The other formats take one cluster.",
 			"pgctl dsn shop",
 			"pgctl dsn shop --driver jdbc --replica",
 			"pgctl dsn shop --driver node-postgres --pooler --sslrootcert /etc/shop/ca.pem",

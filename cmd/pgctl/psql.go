@@ -22,7 +22,7 @@ import (
 func targetFlags() []cli.Flag {
 	return []cli.Flag{
 		userFlag("connect as `ROLE` (default: database owner)"),
-		databaseFlag("connect to `DATABASE` (default: the manifest's only database, otherwise postgres)"),
+		databaseFlag("connect to `DATABASE` (default: the only one of the role or the manifest)"),
 		&cli.BoolFlag{Name: "replica", Usage: "prefer a standby, for read-only use"},
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/login"
 	"github.com/pgctl/pgctl/lab/browser"
 	"github.com/pgctl/pgctl/lab/issuer"
@@ -155,7 +156,7 @@ func TestLoginAtIdentityProvider(t *testing.T) {
 	ann.await(t, "I am ann", whoAmI...)
 
 	token := ann.grant(t).Token
-	direct := parseURL(t, strings.TrimSpace(mustRun(t, "dsn", "club", "--driver", "pgx", "--via", "hosts", "-U", "ann")))
+	direct := parseURL(t, getJSON[api.DSN](t, "dsn", "club", "--driver", "pgx", "--via", "hosts", "-U", "ann").DSN)
 	direct.User = url.UserPassword("ann", token)
 	waitForResult(t, direct.String(), "SELECT current_user::text", "ann")
 	members.Store(`{"member": ["bob"]}`)

@@ -315,7 +315,7 @@ func hostOf(t testing.TB, cluster, instance string) string {
 func dsn(t testing.TB, cluster string) string {
 	t.Helper()
 	password := strings.TrimSpace(mustRun(t, "role", "password", cluster, "app"))
-	text := strings.TrimSpace(mustRun(t, "dsn", cluster, "--driver", "pgx", "--via", "hosts"))
+	text := getJSON[api.DSN](t, "dsn", cluster, "--user", "app", "--driver", "pgx", "--via", "hosts").DSN
 	u, err := url.Parse(text)
 	if err != nil {
 		t.Fatalf("dsn: %v", err)

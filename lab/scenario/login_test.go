@@ -92,7 +92,7 @@ func TestTokenLogin(t *testing.T) {
 	})
 
 	token := issuer.Login(t, provider.String(), issuer.ClientID, "ann", "").ID
-	dsn := strings.TrimSpace(w.mustRun("dsn", "shop", "--user", "ann"))
+	dsn := strings.TrimSpace(w.output("dsn", "shop", "--user", "ann"))
 	direct := func(want string) func() error {
 		return func() error {
 			c := w.Command(t.Context(), "psql", dsn, "-Atc", "SELECT 'I am ' || current_user")

@@ -26,7 +26,11 @@ func (h *handlers) getDSN(w http.ResponseWriter, r *http.Request) error {
 			WithHint("run pgctl cluster undelete %s", c.Name)
 	}
 
-	request.Target = dsn.WithDefaults(request.Target, c.Spec)
+	doubts := dsn.Doubts(request.Target, &c.Spec)
+	request.Target, err = dsn.Resolve(request.Target, &c.Spec)
+	if err != nil {
+		return err
+	}
 	addresses, err := h.serviceAddresses(view.State, c, request)
 	if err != nil {
 		return err
@@ -37,6 +41,7 @@ func (h *handlers) getDSN(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	out.Meta = view.Meta
+	out.Warnings = slices.Concat(doubts, out.Warnings)
 	return server.WriteJSON(w, out.Meta, out)
 }
 

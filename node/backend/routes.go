@@ -60,7 +60,8 @@ func (h *handlers) clusterRoutes() []server.Route {
 			ID: "getDSN", Summary: "Get a connection string without the password", Blocking: true, Response: api.DSN{},
 			Params: []string{
 				"driver=libpq|jdbc|pgx|asyncpg|node-postgres|postgres.js: default libpq", "replica=true: prefer a standby",
-				"user: default is the owner of the database", "database: default is the spec's only database, or postgres",
+				"user: default is the owner of the database",
+				"database: default is the only one of the user or the spec; with several, the error lists them",
 				"via=vip|dns|hosts: kind of address; default is a single virtual IP, else the DNS name, else the hosts",
 				"sslrootcert: path of the CA certificate on the client; selects verify-full",
 				"pooler=true: connect to the connection pooler", "bulk=true: long TCP timeouts for COPY and restores",
