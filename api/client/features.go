@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/dsn"
 	"github.com/pgctl/pgctl/api/login"
 	"github.com/pgctl/pgctl/api/pgview"
 	"github.com/pgctl/pgctl/api/rebalance"
@@ -354,26 +356,53 @@ func (c *Client) Services(ctx context.Context, names []string, request api.DSNRe
 	services := map[string]api.DSN{}
 	for _, name := range names {
 		for _, replica := range []bool{false, true} {
-			service := name
-			if replica {
-				service += "-repl"
-			}
-			if replica && slices.Contains(names, service) {
+			if replica && slices.Contains(names, name+replicaSuffix) {
 				continue
 			}
 
 			request.Replica = replica
-
-			out, err := c.DSN(ctx, name, request)
-			switch code := model.CodeOf(err); {
-			case err == nil:
-				services[service] = out
-			case !all || (code != model.CodeRefused && code != model.CodeNotFound):
+			err := c.addServices(ctx, services, name, request)
+			code := model.CodeOf(err)
+			hasNone := code == model.CodeRefused || code == model.CodeNotFound || errors.Is(err, model.ErrOpenChoice)
+			if err != nil && (!all || !hasNone) {
 				return nil, err
 			}
 		}
 	}
 	return services, nil
+}
+
+const replicaSuffix = "-repl"
+
+// addServices adds the service of a cluster or, if the choice of a database is open, one for each: CLUSTER/DATABASE.
+func (c *Client) addServices(
+	ctx context.Context, services map[string]api.DSN, name string, request api.DSNRequest,
+) error {
+	service := name
+	if request.Replica {
+		service += replicaSuffix
+	}
+
+	out, choiceErr := c.DSN(ctx, name, request)
+	if choiceErr == nil {
+		services[service] = out
+	}
+	if !errors.Is(choiceErr, model.ErrOpenChoice) || model.AsError(choiceErr).Field != "database" {
+		return choiceErr
+	}
+
+	detail, err := c.Cluster(ctx, name, ReadOptions{})
+	if err != nil {
+		return err
+	}
+	for _, database := range dsn.DatabaseChoices(request.User, &detail.Cluster.Spec) {
+		request.Database = database
+		services[service+"/"+database], err = c.DSN(ctx, name, request)
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // LogQuery selects log entries. Without Since and After, it selects the most recent ones.
@@ -428,6 +457,21 @@ func (c *Client) SaveProfile(ctx context.Context, to io.Writer, host, kind strin
 // Clients returns who has connected to a cluster recently. It returns CodeUnavailable if none of its hosts answers.
 func (c *Client) Clients(ctx context.Context, name string) (api.Clients, error) {
 	return get[api.Clients](ctx, c, clusterPath(name, "/clients"), nil)
+}
+
+// Databases returns those of a cluster. It fails with model.CodeUnavailable unless the primary answers.
+func (c *Client) Databases(ctx context.Context, name string) (api.Databases, error) {
+	return get[api.Databases](ctx, c, clusterPath(name, "/databases"), nil)
+}
+
+// Roles returns those of a cluster. It fails like Databases.
+func (c *Client) Roles(ctx context.Context, name string) (api.Roles, error) {
+	return get[api.Roles](ctx, c, clusterPath(name, "/roles"), nil)
+}
+
+// Poolers returns the pools of a cluster. A pooler that does not answer is no error.
+func (c *Client) Poolers(ctx context.Context, name string) (api.Poolers, error) {
+	return get[api.Poolers](ctx, c, clusterPath(name, "/poolers"), nil)
 }
 
 // DropWarning names the recent clients that depend on what is about to be dropped: kind is "cluster", "database" or

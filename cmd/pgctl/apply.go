@@ -312,6 +312,9 @@ func (s *session) followUp(ctx context.Context, done []api.ClusterPlan, index ui
 // confirmDisruption asks for confirmation if a planned change would disrupt applications or the recovery window.
 func (s *session) confirmDisruption(plans []api.ClusterPlan) error {
 	for _, p := range plans {
+		if len(p.Lockouts) > 0 {
+			return s.confirm("lock out recent clients of " + p.Name)
+		}
 		for _, c := range p.Changes {
 			change := p.Name + ": " + c.Path + " (" + string(c.Effect) + ")"
 			switch {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"time"
 
 	"github.com/pgctl/pgctl/api"
 )
@@ -31,11 +30,8 @@ func listClientsCommand() *command {
 func printClients(w io.Writer, out api.Clients) {
 	fmt.Fprintln(w, "APPLICATION\tROLE\tDATABASE\tROUTE\tADDRESS\tTLS\tSESSIONS\tLAST SEEN")
 	for _, c := range out.Clients {
-		seen := "now"
-		if c.Sessions == 0 {
-			seen = formatAge(time.Since(c.LastSeen).Milliseconds())
-		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%s\n", applicationCells(c.Application), c.Address, yesOrDash(c.TLS), c.Sessions, seen)
+		fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%s\n",
+			applicationCells(c.Application), c.Address, yesOrDash(c.TLS), c.Sessions, lastSeen(c))
 	}
 	if out.Truncated {
 		fmt.Fprintln(w, "The list is full; the roles with the most clients have lost entries.")

@@ -71,7 +71,7 @@ func showTop(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
-	return s.print(sample, func(w io.Writer) { top.Report(w, sample, view) })
+	return s.print(sample, func(w io.Writer) { top.Report(w, sample, target.Poolers(ctx, s.api), view) })
 }
 
 func showLoad(ctx context.Context, s *session, cluster string) error {

@@ -69,12 +69,12 @@ func instanceGroup() *command {
 }
 
 func databaseGroup() *command {
-	return group("database", "drop a database", dropDatabaseCommand())
+	return group("database", "list the databases, or drop one", listDatabasesCommand(), dropDatabaseCommand())
 }
 
 func roleGroup() *command {
-	return group("role", "print or rotate a role's password, or drop a role",
-		passwordCommand(), rotatePasswordCommand(), dropRoleCommand())
+	return group("role", "list the roles, print or rotate a password, or drop a role",
+		listRolesCommand(), passwordCommand(), rotatePasswordCommand(), dropRoleCommand())
 }
 
 func clientGroup() *command {

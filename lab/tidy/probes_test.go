@@ -47,6 +47,7 @@ var withoutProbeTest = map[string]string{
 	"node/features/adoption/outcome":   onlyCatalogs,
 	"node/features/adoption/plain":     onlyShared,
 	"node/features/adoption/preflight": onlyCatalogs,
+	"node/features/applications":       onlyCatalogs,
 	"node/features/backups":            onlyCatalogs,
 	"node/features/changes":            onlyCatalogs,
 	"node/features/disks":              onlyCatalogs,

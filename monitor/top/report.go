@@ -6,17 +6,18 @@ import (
 	"strings"
 	"text/tabwriter"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/pgview"
 )
 
-// Report writes a sample as plain text.
-func Report(w io.Writer, s pgview.Sample, view View) {
-	fmt.Fprint(w, title(s), "\n", problems(s), summary(s), "\n")
+// Report writes a sample as plain text, with the result of [Target.Poolers].
+func Report(w io.Writer, s pgview.Sample, poolers []api.PoolerUse, view View) {
+	fmt.Fprint(w, title(s), "\n", problems(s), summary(s, poolers), "\n")
 	rows := [][]string{processColumns}
 	for _, e := range view.entries(s.Processes) {
 		rows = append(rows, e.cells())
 	}
-	fmt.Fprint(w, align(rows), statistics(s.Postgres))
+	fmt.Fprint(w, align(rows), pools(poolers), statistics(s.Postgres))
 }
 
 // align formats rows as a table.
@@ -52,8 +53,8 @@ func problems(s pgview.Sample) (text string) {
 	return text
 }
 
-// summary returns the lines about the host, the sessions and the partitions.
-func summary(s pgview.Sample) string {
+// summary returns the lines about the host, the sessions, the poolers and the partitions.
+func summary(s pgview.Sample, poolers []api.PoolerUse) string {
 	cpu := absent
 	if c := s.Host.CPU; c != nil {
 		cpu = fmt.Sprintf("%.1f%% user, %.1f%% system, %.1f%% iowait, %.1f%% steal, %.1f%% idle of %d cores",
@@ -90,6 +91,9 @@ func summary(s pgview.Sample) string {
 			rates += "; " + size(*p.ReplayLagBytes) + " to replay"
 		}
 		lines = append(lines, []string{"Activity", rates})
+	}
+	if len(poolers) > 0 {
+		lines = append(lines, []string{"Poolers", poolerSummary(poolers)})
 	}
 
 	partitions := [][]string{

@@ -11,6 +11,7 @@ import (
 	"github.com/gdamore/tcell/v2"
 	"github.com/rivo/tview"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/api/pgview"
 	"github.com/pgctl/pgctl/model"
@@ -44,6 +45,7 @@ type screen struct {
 	target  Target // At is empty while live
 	view    View
 	sample  pgview.Sample
+	poolers []api.PoolerUse
 	entries []entry
 	loading context.CancelFunc // of the request in flight, if any
 	failure string             // of the last request
@@ -148,6 +150,7 @@ func (s *screen) load() {
 			}
 		}
 
+		poolers := target.Poolers(ctx, s.client)
 		sample, err := s.client.Sample(ctx, target.Instance, target.At)
 		s.post(func() {
 			if ctx.Err() != context.Canceled {
@@ -156,6 +159,7 @@ func (s *screen) load() {
 					s.target = target
 					s.notice = printable(target.Instance) + " is the primary now"
 				}
+				s.poolers = poolers
 				s.show(sample, err)
 			}
 		})
@@ -200,7 +204,7 @@ func (s *screen) render() {
 	}
 
 	text := fmt.Sprintf("[::b]%s[::-] (%s)\n[red]%s[-]%s", tview.Escape(title(s.sample)), tview.Escape(mode),
-		tview.Escape(s.failure+problems(s.sample)), tview.Escape(summary(s.sample)))
+		tview.Escape(s.failure+problems(s.sample)), tview.Escape(summary(s.sample, s.poolers)))
 	s.header.SetText(text)
 	s.layout.ResizeItem(s.header, strings.Count(text, "\n")+1, 0)
 	s.footer.SetText(keys)
@@ -273,7 +277,7 @@ func (s *screen) handleKey(event *tcell.EventKey) *tcell.EventKey {
 	case "/":
 		s.search()
 	case "m":
-		s.popUp(strings.TrimPrefix(statistics(s.sample.Postgres), "\n"))
+		s.popUp(strings.TrimPrefix(pools(s.poolers)+statistics(s.sample.Postgres), "\n"))
 	case "Enter":
 		if e, ok := s.selected(); ok {
 			s.popUp(details(e))

@@ -15,6 +15,7 @@ type Target struct {
 	Instances []string // all of the cluster
 	At        string   // as for client.Client.Sample
 	PrimaryOf string   // the cluster whose primary the live display follows, or empty
+	PoolersOf string   // the cluster, if it has poolers
 }
 
 // Resolve finds the instance with the given name, or the primary of the cluster with that name. at is empty, a
@@ -35,6 +36,9 @@ func Resolve(ctx context.Context, c *client.Client, name, at string) (Target, er
 	target := Target{Instance: cluster.Instance, At: at}
 	if target.Instance == "" {
 		target.PrimaryOf = cluster.Cluster.Name
+	}
+	if cluster.Cluster.Spec.Pooler.Enabled() {
+		target.PoolersOf = cluster.Cluster.Name
 	}
 	primary := primaryAt(cluster.Leadership, when)
 	for _, i := range cluster.Instances {

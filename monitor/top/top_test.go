@@ -8,6 +8,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/pgview"
 	"github.com/pgctl/pgctl/model"
 )
@@ -67,7 +68,8 @@ func TestReportOfHostileAndMissingValues(t *testing.T) {
 			Replication: []pgview.ReplicationLag{{Name: hostile}}, Vacuums: []pgview.Vacuum{{Database: hostile}},
 			Statements: []pgview.Statement{{Query: hostile, User: hostile, Database: hostile}},
 		},
-	}, View{Sort: "age", All: true})
+	}, []api.PoolerUse{{Host: hostile, Pools: []api.PoolUse{{Database: hostile, Role: hostile}}}},
+		View{Sort: "age", All: true})
 	if i := strings.IndexFunc(b.String(), func(r rune) bool { return r != '\n' && !unicode.IsGraphic(r) }); i >= 0 {
 		t.Errorf("unprintable character at %q", b.String()[i:])
 	}

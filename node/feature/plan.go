@@ -33,6 +33,17 @@ type Plan struct {
 	Lockouts []string // see api.ClusterPlan
 }
 
+// NewPasswords returns the roles of Wanted for which the store has no password yet. One that exists loses its own.
+func (p *Plan) NewPasswords() []string {
+	if p.Wanted.Spec.Standby.Enabled() { // it has those of its source
+		return nil
+	}
+	return slices.DeleteFunc(p.Wanted.Spec.RolesWithPasswords(), func(role string) bool {
+		_, isStored := p.State.Secret(p.Wanted.Name, role)
+		return isStored
+	})
+}
+
 // A Step works on a plan, and returns what the user must know. Its error fails the plan.
 type Step func(*Plan) (warnings []string, err error)
 

@@ -13,6 +13,7 @@ import (
 	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/node/features/adoption"
 	"github.com/pgctl/pgctl/node/features/advice"
+	"github.com/pgctl/pgctl/node/features/applications"
 	"github.com/pgctl/pgctl/node/features/archivecommand"
 	"github.com/pgctl/pgctl/node/features/autovacuum"
 	"github.com/pgctl/pgctl/node/features/backups"
@@ -98,6 +99,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 	storage := volumes.NewManager(env)
 	recounts := autovacuum.NewManager(env)
 	knownClients := clients.NewRegistry(env)
+	pools := poolers.NewManager(env, d.PgBouncerVersion, knownClients.NotePools)
 	logReader := logs.NewReader(env)
 	snapshots := &kits.Snapshotter{Store: env.Store, Installation: d.Installation, RecordEvent: env.RecordEvent}
 	predictor := whatif.Deps{HostStatus: env.HostStatus, View: d.FailoverView, Store: env.Store, Peers: env.Peers}
@@ -113,6 +115,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 		SnapshotFailures: snapshots.Failures,
 		Volumes:          storage.Usage,
 		MissingClients:   knownClients.Missing,
+		Poolers:          pools.Poolers,
 	}
 
 	all = feature.Join(
@@ -131,6 +134,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 		upgrades.New(env, func() []health.Rules { return all.Health }),
 		backups.New(env, d.Offline),        // reviews the changes as upgrades has corrected them
 		clones.New(env, storage.PoolSpace), // needs the origin that backups has found
+		applications.New(env, knownClients),
 		clients.New(knownClients),
 
 		advice.New(env, storage.Usage),
@@ -154,7 +158,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 		patroni.New(env),
 		oidc.New(env),
 		pgviews.New(env),
-		poolers.New(env, d.Controllers, d.PgBouncerVersion, knownClients.NotePools),
+		poolers.New(pools, d.Controllers),
 		prewarm.New(env),
 		pprof.New(env),
 		problems.New(env, reporter),

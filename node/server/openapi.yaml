@@ -552,6 +552,26 @@ paths:
         "429": {$ref: '#/components/responses/TooMany'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Error'}
+  /clusters/{name}/databases:
+    get:
+      operationId: getDatabases
+      summary: List the databases of a cluster, with their access and their last clients
+      description: Reads the catalog of each database on the primary, which can take 10 seconds.
+      security: [{certificate: [viewer]}, {token: [viewer]}]
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Databases'}}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
   /clusters/{name}/dsn:
     get:
       operationId: getDSN
@@ -562,7 +582,7 @@ paths:
         - {name: driver, in: query, description: default libpq, schema: {type: string, enum: [libpq, jdbc, pgx, asyncpg, node-postgres, postgres.js]}}
         - {name: replica, in: query, description: prefer a standby, schema: {type: boolean}}
         - {name: user, in: query, description: default is the owner of the database, schema: {type: string}}
-        - {name: database, in: query, description: 'default is the spec''s only database, or postgres', schema: {type: string}}
+        - {name: database, in: query, description: 'default is the only one of the user or the spec; with several, the error lists them', schema: {type: string}}
         - {name: via, in: query, description: 'kind of address; default is a single virtual IP, else the DNS name, else the hosts', schema: {type: string, enum: [vip, dns, hosts]}}
         - {name: sslrootcert, in: query, description: path of the CA certificate on the client; selects verify-full, schema: {type: string}}
         - {name: pooler, in: query, description: connect to the connection pooler, schema: {type: boolean}}
@@ -878,6 +898,25 @@ paths:
         "429": {$ref: '#/components/responses/TooMany'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Error'}
+  /clusters/{name}/poolers:
+    get:
+      operationId: getPoolers
+      summary: Get the clients, waits and server connections of a cluster's poolers
+      security: [{certificate: [viewer]}, {token: [viewer]}]
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Poolers'}}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
   /clusters/{name}/prune-backups:
     post:
       operationId: pruneBackups
@@ -953,6 +992,26 @@ paths:
         "409": {$ref: '#/components/responses/Conflict'}
         "413": {$ref: '#/components/responses/TooLarge'}
         "422": {$ref: '#/components/responses/Refused'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
+  /clusters/{name}/roles:
+    get:
+      operationId: getRoles
+      summary: List the roles of a cluster, with their access and their last clients
+      description: Reads the catalog of each database on the primary, which can take 10 seconds.
+      security: [{certificate: [viewer]}, {token: [viewer]}]
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Roles'}}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "404": {$ref: '#/components/responses/NotFound'}
         "429": {$ref: '#/components/responses/TooMany'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Error'}
@@ -3169,7 +3228,7 @@ components:
         overdue: {type: boolean, description: commits older than Backup.MaxDataLoss are not known to be in it}
         archived: {$ref: '#/components/schemas/RecoveryPoint', description: like BackupState.Archived}
         written: {$ref: '#/components/schemas/WALTally', description: since the start of the newest backup}
-        reasons: {type: array, items: {type: string, enum: [permanent, no_space, filled_disk, damaged, amcheck, no_quorum, pending, wrong_repository, second_writer, encryption_key, no_secrets, access_denied, postgres]}, description: '`reasons` are those of the error.'}
+        reasons: {type: array, items: {type: string, enum: [permanent, no_space, filled_disk, damaged, amcheck, no_quorum, pending, open_choice, wrong_repository, second_writer, encryption_key, no_secrets, access_denied, postgres]}, description: '`reasons` are those of the error.'}
     AuditEntry:
       type: object
       description: AuditEntry records one REST API request and its outcome. It never contains secrets.
@@ -3242,7 +3301,7 @@ components:
         failures: {type: integer, description: in a row}
         retry: {type: string, format: date-time, description: 'when a backup or dump is due again, whatever its schedule says'}
         regular: {type: string, format: date-time, description: '`regular` is set for an extra backup, to `finished` of the last other one. The schedule then counts from there.'}
-        reasons: {type: array, items: {type: string, enum: [permanent, no_space, filled_disk, damaged, amcheck, no_quorum, pending, wrong_repository, second_writer, encryption_key, no_secrets, access_denied, postgres]}, description: '`reasons` are those of the error.'}
+        reasons: {type: array, items: {type: string, enum: [permanent, no_space, filled_disk, damaged, amcheck, no_quorum, pending, open_choice, wrong_repository, second_writer, encryption_key, no_secrets, access_denied, postgres]}, description: '`reasons` are those of the error.'}
         findings: {$ref: '#/components/schemas/RestoreFindings', description: '`findings` is what a drill that has failed has found wrong in the repository.'}
     BackupSeries:
       type: object
@@ -3704,6 +3763,8 @@ components:
         onlineUpgrade: {type: boolean, description: major upgrades use logical replication instead of pg_upgrade}
         preparedDatabases: {type: object, additionalProperties: {$ref: '#/components/schemas/PreparedDatabase'}}
         slots: {type: object, additionalProperties: {$ref: '#/components/schemas/Slot'}, description: permanent replication slots}
+        databaseOptions: {type: object, additionalProperties: {$ref: '#/components/schemas/DatabaseOptions'}, description: 'of declared databases, by name'}
+        roleOptions: {type: object, additionalProperties: {$ref: '#/components/schemas/RoleOptions'}, description: 'of declared roles, by name'}
         publications: {type: object, additionalProperties: {$ref: '#/components/schemas/Publication'}}
         subscriptions: {type: object, additionalProperties: {$ref: '#/components/schemas/Subscription'}}
         maintenanceWindows: {type: array, items: {type: string}, description: 'in UTC, such as Sat:23:00-02:00'}
@@ -3938,7 +3999,7 @@ components:
         keywords: {type: string, description: keyword/value format; libpq and pgx only}
         service: {type: string, description: '`service` is the body of a section of pg_service.conf, one keyword=value per line; libpq only.'}
         channelBinding: {type: boolean, description: '`channelBinding` means that the string makes the server prove with SCRAM that it is this cluster.'}
-        warnings: {type: array, items: {type: string}, description: '`warnings` name the failovers that the driver will not follow with this string.'}
+        warnings: {type: array, items: {type: string}, description: '`warnings` name the failovers that the driver will not follow with this string, and names that are not declared.'}
         index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
         ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
     DaemonHealth:
@@ -3993,6 +4054,36 @@ components:
         begins: {type: string, format: date-time, description: '`begins` is the end of the oldest backup, if that is later than the requested time. Nothing earlier is listed.'}
         unread: {type: integer, description: '`unread` is the number of bytes of WAL that have yet to be read, or 1 if that is unknown. Repeat the request until it is omitted.'}
         problems: {type: array, items: {type: string}, description: why some WAL cannot be read}
+    DatabaseInfo:
+      type: object
+      description: DatabaseInfo describes a database as the primary has it.
+      required: [name, owner, source]
+      properties:
+        name: {type: string}
+        owner: {type: string}
+        source: {type: string, enum: [manifest, team, infrastructure, built-in, sql]}
+        sizeBytes: {type: integer}
+        settings: {type: object, additionalProperties: {type: string}, description: likely secrets are hidden}
+        extensions: {type: array, items: {$ref: '#/components/schemas/ExtensionInfo'}, description: without plpgsql}
+        access: {type: array, items: {$ref: '#/components/schemas/RoleAccess'}, description: of the roles that can log in and are no superusers}
+        lastClient: {$ref: '#/components/schemas/Client', description: of the last 8 days}
+        problem: {type: string, description: 'why its size, extensions or access are unknown'}
+    DatabaseOptions:
+      type: object
+      description: DatabaseOptions is what applications need in a database.
+      properties:
+        extensions: {type: object, additionalProperties: {type: string}, description: extension → schema}
+        schemas: {type: array, items: {type: string}, description: created for the database's owner; sorted}
+        settings: {type: object, additionalProperties: {type: string}, description: defaults of its sessions}
+        access: {type: object, additionalProperties: {type: string, enum: [read, write]}, description: by role}
+    Databases:
+      type: object
+      description: Databases is the response to GET /v1/clusters/{name}/databases.
+      required: [cluster, databases]
+      properties:
+        cluster: {type: string}
+        databases: {type: array, items: {$ref: '#/components/schemas/DatabaseInfo'}, description: 'by name, without the templates'}
+        truncated: {type: boolean, description: there are more}
     Deletion:
       type: object
       description: Deletion marks a deleted cluster that can still be restored with "pgctl undelete".
@@ -4130,7 +4221,7 @@ components:
         message: {type: string}
         field: {type: string}
         hint: {type: string}
-        reasons: {type: array, items: {type: string, enum: [permanent, no_space, filled_disk, damaged, amcheck, no_quorum, pending, wrong_repository, second_writer, encryption_key, no_secrets, access_denied, postgres]}, description: '`reasons` names the causes on which a program can act. Most errors have none.'}
+        reasons: {type: array, items: {type: string, enum: [permanent, no_space, filled_disk, damaged, amcheck, no_quorum, pending, open_choice, wrong_repository, second_writer, encryption_key, no_secrets, access_denied, postgres]}, description: '`reasons` names the causes on which a program can act. Most errors have none.'}
         fromJob: {type: boolean, description: '`fromJob` is true if a job such as a backup has failed. `code` then says nothing about the request that started it.'}
         details: {type: array, items: {$ref: '#/components/schemas/Error'}, description: '`details` holds the problems that `message` lists, each with its own field.'}
         file: {type: string, description: '`file` is the name of the manifest file, if each line of `message` begins with it.'}
@@ -4191,6 +4282,15 @@ components:
         spared: {type: array, items: {type: string}, description: 'IDs of base backups up to `through` that stay, without the later WAL'}
         dumps: {type: array, items: {type: string}, description: IDs of logical backups}
         error: {type: string, description: why the last attempt has failed}
+    ExtensionInfo:
+      type: object
+      description: ExtensionInfo describes an installed extension.
+      required: [name, version, schema, source]
+      properties:
+        name: {type: string}
+        version: {type: string}
+        schema: {type: string}
+        source: {type: string, enum: [manifest, team, infrastructure, built-in, sql]}
     FailoverDurations:
       type: object
       description: FailoverDurations breaks down the duration of a change of primary, as measured by the Raft leader. It is zero while the change is in progress.
@@ -4814,8 +4914,10 @@ components:
         invalidDatabases: {type: string, description: '`invalidDatabases` names the declared databases that an unfinished DROP DATABASE has left invalid.'}
         upstreamError: {type: string, description: '`upstreamError` is why a standby that does not stream cannot connect to its upstream.'}
         upstreamUnreachable: {type: boolean, description: '`upstreamUnreachable` is true if that is because the network gives no answer.'}
+        rolesError: {type: string, description: '`rolesError` is why a primary has not brought the roles and databases in line with the spec. It keeps trying.'}
         guardError: {type: string, description: '`guardError` is why no guard enforces the primary''s lease.'}
         poolerError: {type: string, description: '`poolerError` is the reason why a pooler on the instance''s host does not work, or why the primary cannot serve one.'}
+        lookupPending: {type: boolean, description: '`lookupPending` is set on a primary until it has checked the function with which poolers look up passwords.'}
         virtualIPs: {$ref: '#/components/schemas/VirtualIPFaults', description: '`virtualIPs` is what is wrong with those of the cluster''s virtual IPs that belong on the instance''s host.'}
         repositoryFault: {type: string, enum: [absent, unmarked], description: '`repositoryFault` is set while the instance''s host does not find the backup repository at its location.'}
         secondRepositoryFault: {type: string, enum: [absent, unmarked], description: '`secondRepositoryFault` is the same for the second one.'}
@@ -4829,7 +4931,7 @@ components:
         replicaPoolerConnections: {$ref: '#/components/schemas/ConnectionUse', description: '`replicaPoolerConnections` is the same for the replica pooler.'}
         formerLSN: {type: string, examples: [16/B374D848], description: '`formerLSN` is where a primary''s WAL was last seen to end, from when it stops until its position is known again.'}
         divergedWAL: {$ref: '#/components/schemas/DivergedWAL', description: '`divergedWAL` is the latest WAL with commits that the instance gave up and that is still on its host, or absent.'}
-        lastErrorReasons: {type: array, items: {type: string, enum: [permanent, no_space, filled_disk, damaged, amcheck, no_quorum, pending, wrong_repository, second_writer, encryption_key, no_secrets, access_denied, postgres]}, description: '`lastErrorReasons` are the reasons of the error with which the last attempt to create or start PostgreSQL failed.'}
+        lastErrorReasons: {type: array, items: {type: string, enum: [permanent, no_space, filled_disk, damaged, amcheck, no_quorum, pending, open_choice, wrong_repository, second_writer, encryption_key, no_secrets, access_denied, postgres]}, description: '`lastErrorReasons` are the reasons of the error with which the last attempt to create or start PostgreSQL failed.'}
         restoreFindings: {$ref: '#/components/schemas/RestoreFindings', description: '`restoreFindings` is what the restore of the instance has found wrong in a repository, until the daemon restarts.'}
         copied: {type: integer, description: '`copied` and `toCopy` are the bytes of a running base backup or restore. `toCopy` is an estimate.'}
         toCopy: {type: integer}
@@ -4838,7 +4940,7 @@ components:
         warmth: {$ref: '#/components/schemas/Warmth', description: '`warmth` is set on a standby that has a list of the primary''s hot blocks, and on a new primary that loads them.'}
         archived: {type: string, examples: [16/B374D848], description: '`archived` is the LSN below which the primary has archived all WAL, also with the team''s archive command.'}
         archiveError: {type: string, description: '`archiveError` is the reason why WAL archiving on the primary fails or lags.'}
-        archiveErrorReasons: {type: array, items: {type: string, enum: [permanent, no_space, filled_disk, damaged, amcheck, no_quorum, pending, wrong_repository, second_writer, encryption_key, no_secrets, access_denied, postgres]}, description: '`archiveErrorReasons` are the reasons of the error with which archive_command has then last failed.'}
+        archiveErrorReasons: {type: array, items: {type: string, enum: [permanent, no_space, filled_disk, damaged, amcheck, no_quorum, pending, open_choice, wrong_repository, second_writer, encryption_key, no_secrets, access_denied, postgres]}, description: '`archiveErrorReasons` are the reasons of the error with which archive_command has then last failed.'}
         archiveCommandError: {type: string, description: '`archiveCommandError` is like `archiveError`, for the team''s archive command.'}
         archiveCommandPending: {type: integer, description: '`archiveCommandPending` is the number of WAL files that wait for that command.'}
         repository: {$ref: '#/components/schemas/ArchiveStatus', description: '`repository` is what the primary''s host has verified in the backup repository.'}
@@ -5389,6 +5491,19 @@ components:
         free: {type: integer, description: '`free` is approximate: to spare the store, a host reports it again only once it has changed by a tenth.'}
         enforced: {type: boolean, description: 'volumes are allocated in full, so the pool cannot be overcommitted'}
         reflink: {type: boolean, description: its file system can share blocks between files}
+    PoolUse:
+      type: object
+      description: PoolUse has the connections of one role to one database.
+      required: [database, role, clients, waiting, longestWaitMs, busy, idle, size]
+      properties:
+        database: {type: string}
+        role: {type: string}
+        clients: {type: integer}
+        waiting: {type: integer, description: those of the clients that wait for a connection to PostgreSQL}
+        longestWaitMs: {type: integer}
+        busy: {type: integer, description: connections to PostgreSQL that serve a client}
+        idle: {type: integer, description: and those that are ready for one}
+        size: {type: integer, description: the limit of those connections; the pools of a database also have one together}
     Pooler:
       type: object
       description: Pooler configures a cluster's PgBouncer processes. The zero value disables them. Otherwise all fields except `resources` and `parameters` are set.
@@ -5411,6 +5526,25 @@ components:
         endpoints: {type: array, items: {$ref: '#/components/schemas/Endpoint'}, description: Instance names the instance on the same host}
         virtualIPs: {type: array, items: {$ref: '#/components/schemas/VIPEndpoint'}}
         dnsName: {type: string, description: set under the same condition as Endpoints.PrimaryDNSName}
+    PoolerUse:
+      type: object
+      description: PoolerUse is one PgBouncer process at its last check, which is made every second.
+      required: [cluster, host, service, answers, maxClients]
+      properties:
+        cluster: {type: string}
+        host: {type: string}
+        service: {type: string, enum: [primary, replica, pooler, replicaPooler]}
+        answers: {type: boolean, description: otherwise nothing more is known}
+        paused: {type: boolean, description: for a switchover or restart; its clients are meant to wait}
+        maxClients: {type: integer}
+        pools: {type: array, items: {$ref: '#/components/schemas/PoolUse'}, description: '`pools` has at most 200 entries: first those whose clients wait longest, then those with the most clients.'}
+    Poolers:
+      type: object
+      description: Poolers is the response to GET /v1/clusters/{name}/poolers.
+      required: [cluster, poolers]
+      properties:
+        cluster: {type: string}
+        poolers: {type: array, items: {$ref: '#/components/schemas/PoolerUse'}, description: by host}
     Position:
       type: object
       description: Position is a point in a cluster's WAL. Positions are ordered by timeline, then by LSN. The zero value means unknown.
@@ -5799,6 +5933,43 @@ components:
         ahead: {type: array, items: {$ref: '#/components/schemas/Copy'}, description: '`ahead` have WAL that `best` lacks, and that may hold acknowledged commits.'}
         archive: {$ref: '#/components/schemas/Position', description: '`archive` is the end of WAL that only a repository has, or unknown if there is none.'}
         lossless: {type: boolean, description: '`lossless` is true if a failover to `best` needs no consent to a loss.'}
+    RoleAccess:
+      type: object
+      description: RoleAccess is what the privileges of a role allow it, whoever has granted them. Those on single columns are not counted.
+      required: [role, database, level]
+      properties:
+        role: {type: string}
+        database: {type: string}
+        level: {type: string, enum: [owner, write, read]}
+        partial: {type: boolean, description: it has that level on only some tables}
+    RoleInfo:
+      type: object
+      description: RoleInfo describes a role as the primary has it.
+      required: [name, source]
+      properties:
+        name: {type: string}
+        source: {type: string, enum: [manifest, team, infrastructure, built-in, sql]}
+        attributes: {type: array, items: {type: string}, description: 'such as LOGIN, SUPERUSER and NOINHERIT'}
+        memberOf: {type: array, items: {type: string}}
+        connectionLimit: {type: integer}
+        settings: {type: object, additionalProperties: {type: string}, description: likely secrets are hidden}
+        access: {type: array, items: {$ref: '#/components/schemas/RoleAccess'}, description: if it can log in and is no superuser}
+        lastClient: {$ref: '#/components/schemas/Client', description: of the last 8 days}
+    RoleOptions:
+      type: object
+      description: RoleOptions is what a role has besides its flags.
+      properties:
+        memberOf: {type: array, items: {type: string}, description: sorted}
+        connectionLimit: {type: integer, description: 0 leaves it alone}
+        settings: {type: object, additionalProperties: {type: string}, description: defaults of its sessions}
+    Roles:
+      type: object
+      description: Roles is the response to GET /v1/clusters/{name}/roles.
+      required: [cluster, roles]
+      properties:
+        cluster: {type: string}
+        roles: {type: array, items: {$ref: '#/components/schemas/RoleInfo'}, description: '`roles` is sorted by name. It lacks the predefined roles, and those whose names begin with pgctl.'}
+        truncated: {type: boolean, description: 'there are more roles, or more databases than were examined'}
     Rollback:
       type: object
       description: Rollback records that a change of parameters was undone because an instance failed to start with it.
@@ -6629,7 +6800,7 @@ components:
         cluster: {type: string, description: 'in which the change failed, unless it belongs to another team'}
         message: {type: string, description: completes a sentence that begins with "the restart"}
         failed: {type: boolean, description: '`failed` is true if the last attempt of an operation has failed.'}
-        reasons: {type: array, items: {type: string, enum: [permanent, no_space, filled_disk, damaged, amcheck, no_quorum, pending, wrong_repository, second_writer, encryption_key, no_secrets, access_denied, postgres]}, description: '`reasons` are those of the error of the last attempt, while an operation waits for the next.'}
+        reasons: {type: array, items: {type: string, enum: [permanent, no_space, filled_disk, damaged, amcheck, no_quorum, pending, open_choice, wrong_repository, second_writer, encryption_key, no_secrets, access_denied, postgres]}, description: '`reasons` are those of the error of the last attempt, while an operation waits for the next.'}
     Warmth:
       type: object
       description: Warmth is how much of the primary's hot blocks an instance had in memory when it last checked.

@@ -196,6 +196,7 @@ func TestLockouts(t *testing.T) {
 		{func(a *access) { a.sourceRanges = nil }, "allowedSourceRanges", "pooled"},
 		{func(a *access) { *a = access{pooler: true} }, "allowedSourceRanges", "plain rotated pooled"},
 		{func(a *access) { a.noLogin = []string{"bi"} }, "NOLOGIN", "rotated"},
+		{func(a *access) { a.newPasswords = []string{"bigger"} }, "new password", "cron"},
 		{func(a *access) { a.pooler = false }, "pooler is removed", "pooled"},
 		{func(a *access) { a.stopped = true }, "stopped", "plain rotated pooled cron"},
 	} {
@@ -211,6 +212,27 @@ func TestLockouts(t *testing.T) {
 		}
 		if !before.mayNarrow(after) || !strings.Contains(got, c.cause) || strings.Join(names, " ") != c.names {
 			t.Errorf("%+v: got %q, want %q for %q", after, got, c.cause, c.names)
+		}
+	}
+}
+
+func TestLockoutsByRoleOptions(t *testing.T) {
+	app := api.Application{Name: "web", Role: "app", Database: "shop", Route: api.RoutePrimary}
+	clients := []api.Client{{Application: app, Address: api.LocalAddress, Sessions: 3}}
+	with := func(options model.RoleOptions) access {
+		return access{spec: model.ClusterSpec{RoleOptions: map[string]model.RoleOptions{"app": options}}}
+	}
+
+	groups := []string{"pg_read_all_data"}
+	before := with(model.RoleOptions{MemberOf: groups, ConnectionLimit: 7})
+	for want, after := range map[string]access{
+		"":                        with(model.RoleOptions{MemberOf: groups, ConnectionLimit: 3}),
+		"connection limit":        with(model.RoleOptions{MemberOf: groups, ConnectionLimit: 2}),
+		"leaves pg_read_all_data": with(model.RoleOptions{}),
+	} {
+		got := strings.Join(lockouts(before, after, nil, clients), "\n")
+		if !before.mayNarrow(after) || !strings.Contains(got, want) || (want == "") != (got == "") {
+			t.Errorf("got %q, want %q", got, want)
 		}
 	}
 }

@@ -61,6 +61,12 @@ func (r *Registry) getClients(w http.ResponseWriter, request *http.Request) erro
 	return server.WriteJSON(w, view.Meta, out)
 }
 
+// Recent returns the clients of a cluster, the most recent first, or none if no host answers.
+func (r *Registry) Recent(ctx context.Context, state *raftstore.State, c *model.Cluster) []api.Client {
+	out, _ := r.fetch(ctx, state, c, readTimeout)
+	return out.Clients
+}
+
 // warnOfLockouts never fails a plan, and asks no host unless the plan restricts access.
 func (r *Registry) warnOfLockouts(p *feature.Plan) ([]string, error) {
 	if p.Current == nil {
@@ -68,6 +74,7 @@ func (r *Registry) warnOfLockouts(p *feature.Plan) ([]string, error) {
 	}
 	before := accessOf(p.Current)
 	after := accessOf(p.Wanted)
+	after.newPasswords = p.NewPasswords()
 	if !before.mayNarrow(after) {
 		return nil, nil
 	}

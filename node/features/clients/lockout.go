@@ -20,6 +20,8 @@ type access struct {
 	pooler, replicaPooler bool
 	hba, sourceRanges     []string
 	noLogin               []string // roles
+	newPasswords          []string // roles; only in a plan
+	spec                  model.ClusterSpec
 }
 
 func accessOf(c *model.Cluster) access {
@@ -30,6 +32,7 @@ func accessOf(c *model.Cluster) access {
 		replicaPooler: c.Spec.Pooler.Replica,
 		hba:           c.Spec.HBA,
 		sourceRanges:  c.Spec.SourceRanges,
+		spec:          c.Spec,
 	}
 	for role, flags := range c.Spec.Roles() {
 		if slices.Contains(flags, "NOLOGIN") {
@@ -45,7 +48,73 @@ func (a access) mayNarrow(next access) bool {
 		return false
 	}
 	return next.deleted || next.stopped || (a.pooler && !next.pooler) || (a.replicaPooler && !next.replicaPooler) ||
-		!slices.Equal(a.hba, next.hba) || !includes(next.sourceRanges, a.sourceRanges) || !includes(a.noLogin, next.noLogin)
+		!slices.Equal(a.hba, next.hba) || !includes(next.sourceRanges, a.sourceRanges) ||
+		!includes(a.noLogin, next.noLogin) || len(next.newPasswords) > 0 || len(a.withdrawnBy(next)) > 0 ||
+		len(a.loweredBy(next)) > 0
+}
+
+// A grant is the declared access of a role to a database, or its membership in a group.
+type grant struct{ role, database, group string }
+
+func (g grant) isUsedBy(c api.Client) bool {
+	return model.LogsInAs(c.Role, g.role) && (g.group != "" || g.database == c.Database)
+}
+
+func (g grant) cause() string {
+	if g.group != "" {
+		return "because their role leaves " + g.group
+	}
+	return "because the access of their role is taken back"
+}
+
+// loweredBy returns the connection limits of next that are new or lower, by role.
+func (a access) loweredBy(next access) map[string]int {
+	lowered := map[string]int{}
+	for role, options := range next.spec.RoleOptions {
+		before := a.spec.RoleOptions[role].ConnectionLimit
+		if limit := options.ConnectionLimit; limit > 0 && (before == 0 || limit < before) {
+			lowered[role] = limit
+		}
+	}
+	return lowered
+}
+
+// exceedingRoles returns the roles that have more direct sessions on the primary than limits allows.
+func exceedingRoles(limits map[string]int, clients []api.Client) (roles []string) {
+	sessions := map[string]int{}
+	for _, c := range clients {
+		if c.Route == api.RoutePrimary {
+			sessions[c.Role] += c.Sessions
+		}
+	}
+
+	for role, limit := range limits {
+		if sessions[role] > limit {
+			roles = append(roles, role)
+		}
+	}
+	return roles
+}
+
+// withdrawnBy returns the grants of a for which next has nothing in their place.
+func (a access) withdrawnBy(next access) (withdrawn []grant) {
+	for database, options := range a.spec.DatabaseOptions {
+		for role := range options.Access {
+			isKept := next.spec.DatabaseOptions[database].Access[role] != ""
+			if !isKept && !slices.Contains(next.spec.DatabasesOf(role), database) {
+				withdrawn = append(withdrawn, grant{role: role, database: database})
+			}
+		}
+	}
+
+	for _, role := range slices.Sorted(maps.Keys(a.spec.RoleOptions)) {
+		for _, group := range a.spec.RoleOptions[role].MemberOf {
+			if !slices.Contains(next.spec.RoleOptions[role].MemberOf, group) {
+				withdrawn = append(withdrawn, grant{role: role, group: group})
+			}
+		}
+	}
+	return withdrawn
 }
 
 func includes(all, some []string) bool {
@@ -57,6 +126,8 @@ func includes(all, some []string) bool {
 func lockouts(before, after access, members []string, clients []api.Client) (warnings []string) {
 	old := before.gate(members)
 	next := after.gate(members)
+	next.withdrawn = before.withdrawnBy(after)
+	next.exceeding = exceedingRoles(before.loweredBy(after), clients)
 
 	affected := map[string][]api.Client{} // by cause
 	for _, c := range clients {
@@ -77,19 +148,22 @@ func lockouts(before, after access, members []string, clients []api.Client) (war
 type gate struct {
 	access
 	postgres, pgbouncer hba.Rules
+	withdrawn           []grant
+	exceeding           []string // roles with more sessions than their limit
 }
 
 func (a access) gate(members []string) gate {
 	// The parser of manifests has refused what these would.
 	postgres, _ := config.Settings{Members: members, SourceRanges: a.sourceRanges, HBA: a.hba}.Admission()
 	pgbouncer, _ := config.Settings{Members: members, SourceRanges: a.sourceRanges}.Admission()
-	return gate{a, postgres, pgbouncer}
+	return gate{access: a, postgres: postgres, pgbouncer: pgbouncer}
 }
 
 // refusal returns why a client cannot connect, as api.LockoutWarning takes it, or "".
 func (g gate) refusal(c api.Client) string {
 	const outsideRanges = "because allowedSourceRanges lacks their address"
 	attempt := hba.Attempt{Role: c.Role, Database: c.Database, Address: parseAddress(c.Address), TLS: c.TLS}
+	withdrawn := slices.IndexFunc(g.withdrawn, func(w grant) bool { return w.isUsedBy(c) })
 	switch {
 	case g.deleted:
 		return "because the cluster is removed"
@@ -97,8 +171,14 @@ func (g gate) refusal(c api.Client) string {
 		return "because the cluster is stopped"
 	case c.Route == api.RoutePooler && !g.pooler, c.Route == api.RouteReplicaPooler && !g.replicaPooler:
 		return "because their pooler is removed"
-	case slices.ContainsFunc(g.noLogin, func(role string) bool { return logsInAs(c.Role, role) }):
+	case slices.ContainsFunc(g.noLogin, func(role string) bool { return model.LogsInAs(c.Role, role) }):
 		return "because their role becomes NOLOGIN"
+	case slices.Contains(g.newPasswords, c.Role):
+		return "because their role gets a new password"
+	case withdrawn >= 0:
+		return g.withdrawn[withdrawn].cause()
+	case slices.Contains(g.exceeding, c.Role):
+		return "because their role has more sessions than its new connection limit"
 	case c.Route.Pooled() && g.pgbouncer.Admits(attempt) == hba.No:
 		return outsideRanges
 	case c.Route.Pooled() && c.PoolerAddress == "":
@@ -122,12 +202,6 @@ func (g gate) refusal(c api.Client) string {
 		return "because pg_hba refuses their pooler"
 	}
 	return "because pg_hba refuses them"
-}
-
-// logsInAs reports whether name is role, or a login that a password rotation has added for it.
-func logsInAs(name, role string) bool {
-	login, rotated := model.ParseLogin(role + "/" + name[min(len(role), len(name)):])
-	return name == role || (rotated && login.Name() == name)
 }
 
 // parseAddress returns the zero value for api.LocalAddress.

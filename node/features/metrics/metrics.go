@@ -40,6 +40,7 @@ type Components struct {
 	SnapshotFailures func() int
 	Volumes          func(instance string) []model.VolumeUsage
 	MissingClients   func(cluster, instance string) int
+	Poolers          func() []api.PoolerUse
 }
 
 // exporter serves the metrics of a daemon.
@@ -73,6 +74,7 @@ func (s exporter) serve(w http.ResponseWriter, r *http.Request) error {
 	if s.Identity != nil {
 		s.addDaemon(b)
 		s.addInstances(b, server.CallerFrom(r.Context()))
+		s.addPoolers(b, server.CallerFrom(r.Context()))
 	}
 	if s.Identity != nil && s.Store.IsLeader() {
 		view, err := server.CurrentView(r.Context(), false)

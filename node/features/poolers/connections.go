@@ -35,7 +35,7 @@ func (w *poolWatch) update(pools []pooler.Pool, c pooler.Config, now time.Durati
 		*w = poolWatch{}
 	}
 
-	isStuck := func(p pooler.Pool) bool { return p.MaxWait > 0 && serverUse(p, pools, c).Exhausted() }
+	isStuck := func(p pooler.Pool) bool { return p.MaxWait >= time.Second && serverUse(p, pools, c).Exhausted() }
 	if at := slices.IndexFunc(pools, isStuck); at >= 0 {
 		*w = poolWatch{stuck: pools[at], waits: w.waits + 1, waitedAt: now}
 	}

@@ -9,17 +9,19 @@ import (
 	"github.com/pgctl/pgctl/node/health"
 	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/node/peer"
+	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/postgres/pooler"
 )
 
-// New returns the feature that runs PgBouncer, with the same credentials as the instances. version returns that of
+// NewManager returns a manager that gives PgBouncer the same credentials as the instances. version returns that of
 // PgBouncer on this host.
-func New(env feature.Env, runtime *service.Runtime, version func() string, onPools PoolsFunc) feature.Feature {
-	m := &Manager{
+func NewManager(env feature.Env, version func() string, onPools PoolsFunc) *Manager {
+	return &Manager{
 		Name:        env.Config.Name,
 		Address:     env.Config.Address,
 		Store:       env.Store,
+		Peers:       env.Peers,
 		CaughtUp:    env.CaughtUp,
 		Processes:   pooler.Host{RunDir: env.Config.PoolerDir(), OSUser: env.Config.PostgresUser, Units: env.Postgres.Units},
 		LiveStatus:  env.LiveStatus,
@@ -31,18 +33,29 @@ func New(env feature.Env, runtime *service.Runtime, version func() string, onPoo
 		RecordEvent: env.RecordEvent,
 		OnPools:     onPools,
 	}
+}
 
+// New returns the feature that runs and serves m.
+func New(m *Manager, runtime *service.Runtime) feature.Feature {
 	return feature.Feature{
+		Routes:         []server.Route{m.poolersRoute()},
 		InstanceRoutes: []forward.Route{m.disconnectRoute(), m.upgradeRoute()},
-		Methods:        map[string]peer.Method{node.MethodPausePoolers: peer.Handle(peer.AnyHost, m.Pause)},
-		Services:       []service.Service{m.Service(runtime)},
-		Reconcilers:    []instance.BackgroundReconciler{m.LookupReconciler()},
-		Details:        []feature.DetailsFunc{m.addDetails},
-		Health:         []health.Rules{healthRules()},
+		Methods: map[string]peer.Method{
+			node.MethodPausePoolers: peer.Handle(peer.AnyHost, m.Pause),
+			methodRead:              peer.Handle(peer.AnyHost, m.read),
+		},
+		Services:    []service.Service{m.Service(runtime)},
+		Reconcilers: []instance.BackgroundReconciler{m.LookupReconciler()},
+		Details:     []feature.DetailsFunc{m.addDetails},
+		Health:      []health.Rules{healthRules()},
 	}
 }
 
-func (m *Manager) addDetails(i model.Instance, _ bool, details *model.InstanceDetails) {
+func (m *Manager) addDetails(i model.Instance, isPrimary bool, details *model.InstanceDetails) {
+	c, _ := m.Store.State().Cluster(i.Cluster)
+	_, isChecked := m.outcomes.Load(i.Incarnation)
+	details.LookupPending = isPrimary && c.Spec.Pooler.Enabled() && !isChecked
+
 	details.PoolerError = m.Problem(i.Cluster)
 	details.PoolerConnections = m.shortage(shortageOf{cluster: i.Cluster})
 	details.ReplicaPoolerConnections = m.shortage(shortageOf{cluster: i.Cluster, replica: true})

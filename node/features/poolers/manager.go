@@ -20,6 +20,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/postgres/pooler"
 	"github.com/pgctl/pgctl/raftstore"
@@ -37,6 +38,7 @@ type Manager struct {
 	Address   string // of this host
 	Processes pooler.Host
 	Store     *raftstore.Store
+	Peers     *peer.Client
 	CaughtUp  <-chan struct{} // closed once Store has everything committed before the daemon started
 	// LiveStatus returns the reported status of a cluster's instances, or nil if it is unknown.
 	LiveStatus  func(cluster string) []api.LiveStatus

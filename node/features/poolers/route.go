@@ -36,6 +36,13 @@ func (v *view) serves(i model.Instance, role api.Role) bool {
 	})
 }
 
+// lookupPending reports whether the primary may still lack the function for auth_query.
+func (v *view) lookupPending() bool {
+	return slices.ContainsFunc(v.live, func(l api.LiveStatus) bool {
+		return l.Incarnation == v.leadership.Primary && l.LookupPending
+	})
+}
+
 // route returns the instance to which a pooler sends its clients, and whether that is known to accept them. current
 // names the instance in use, if any. The result is the zero Instance if the cluster has never had a primary.
 func (v *view) route(service model.Service, current string) (target model.Instance, ready bool) {
@@ -82,12 +89,17 @@ func (v *view) distance(i model.Instance) int {
 type pause struct {
 	Before node.Disruptions `json:"before"`
 	Until  time.Duration    `json:"until"` // time since boot by which the disruption must have begun
+	// SystemID is that of the cluster's data when the pause began.
+	SystemID string `json:"systemID,omitempty"`
 }
 
 // over reports whether the pooler should resume. ready is the result of route.
 func (p pause) over(v *view, ready bool, now time.Duration) bool {
 	if m := v.cluster.Status.Migration; m.CutsOver() && m.Cutover.Epoch == v.leadership.Epoch {
 		ready = false // the primary is about to be fenced; a standby's restart is not the disruption to wait for
+	}
+	if p.SystemID != v.leadership.SystemID && v.lookupPending() { // an upgrade does not bring the function along
+		ready = false
 	}
 	if node.CountDisruptions(v.leadership, v.instances).After(p.Before) {
 		return ready || now >= p.Until+maxOutage

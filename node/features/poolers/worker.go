@@ -50,6 +50,7 @@ type worker struct {
 	wakes   atomic.Uint64 // counts the requests to reconcile at once
 	reload  atomic.Bool   // PgBouncer may not have loaded the current files
 
+	reading    atomic.Pointer[reading]
 	upgradeNow atomic.Bool // an outdated process is not to wait for the maintenance window
 
 	// These are used only by refreshSecrets.
@@ -172,6 +173,8 @@ func (w *worker) config(v *view, target model.Instance) pooler.Config {
 		ServerPort:   v.cluster.Status.Port,
 		ServerProof:  v.cluster.Spec.ServerProof(false),
 		SourceRanges: slices.Clone(v.cluster.Spec.SourceRanges),
+
+		ReachesPostgres: len(v.cluster.Spec.HBA) == 0,
 	}
 	c.Spec.Instances = len(v.cluster.PoolerNeighbors(v.instances))
 	for _, h := range v.hosts {
@@ -206,6 +209,7 @@ func (w *worker) apply(ctx context.Context, v *view, target model.Instance) erro
 
 	pools, err := w.process.Pools(ctx)
 	w.recordPools(pools, c)
+	w.noteReading(pools, c, err)
 	w.OnPools(&v.cluster, w.id.service, w.process, pools)
 	if errors.Is(err, pooler.ErrNotRunning) {
 		w.resources = &c.Spec.Resources
@@ -304,6 +308,12 @@ func (w *worker) pause(ctx context.Context, request node.PoolerPause) error {
 
 // beginPause requires w.control.
 func (w *worker) beginPause(ctx context.Context, p *pause) error {
+	l, _ := w.Store.State().Leadership(w.id.cluster)
+	p.SystemID = l.SystemID
+	if renewed := w.state.Pause; renewed != nil {
+		p.SystemID = renewed.SystemID
+	}
+
 	w.state.Pause = p
 	w.mayBeHeld = true
 	if err := w.saveState(); err != nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/postgres/config"
@@ -118,21 +119,40 @@ func (d Deps) desiredInfrastructure(
 	return s, err
 }
 
-// Origin tells why a cluster has a role, as in "a team member". It returns "" if pgctl would not recreate the role.
-func (d Deps) Origin(ctx context.Context, cluster *model.Cluster, role string) string {
+// Sources returns the roles that pgctl would recreate in a cluster, and why.
+func (d Deps) Sources(ctx context.Context, cluster *model.Cluster) map[string]api.ObjectSource {
 	state := d.Store.State()
 	people, _ := desiredPeople(state, cluster) // the errors are about roles that are not created
 	infrastructure, _ := d.desiredInfrastructure(ctx, state, cluster)
-	_, declared := declaredRoles(&cluster.Spec)[role]
-	_, member := people.Members[role]
-	switch {
-	case declared:
+
+	sources := map[string]api.ObjectSource{}
+	for role, password := range infrastructure.Passwords {
+		if password != "" {
+			sources[role] = api.SourceInfrastructure
+		}
+	}
+	for role := range people.Members {
+		sources[role] = api.SourceTeam
+		sources[people.LoginGroup] = api.SourceTeam
+		sources[people.AdminGroup] = api.SourceTeam
+	}
+	for role := range declaredRoles(&cluster.Spec) {
+		sources[role] = api.SourceManifest
+	}
+	return sources
+}
+
+// Origin tells why a cluster has a role, as in "a team member". It returns "" if pgctl would not recreate the role.
+func (d Deps) Origin(ctx context.Context, cluster *model.Cluster, role string) string {
+	_, isMember := Members(d.Store.State(), cluster.Team)[role]
+	switch source := d.Sources(ctx, cluster)[role]; {
+	case source == api.SourceManifest:
 		return "declared in the manifest"
-	case member:
+	case source == api.SourceTeam && isMember:
 		return "a team member"
-	case len(people.Members) > 0 && (role == people.LoginGroup || role == people.AdminGroup):
+	case source == api.SourceTeam:
 		return "a group of the team's members"
-	case infrastructure.Passwords[role] != "":
+	case source == api.SourceInfrastructure:
 		return "an infrastructure role"
 	}
 	return ""

@@ -1,0 +1,88 @@
+package api
+
+// Databases is the response to GET /v1/clusters/{name}/databases.
+type Databases struct {
+	Cluster   string         `json:"cluster"`
+	Databases []DatabaseInfo `json:"databases" output:"items"` // by name, without the templates
+	Truncated bool           `json:"truncated,omitempty"`      // there are more
+}
+
+// Roles is the response to GET /v1/clusters/{name}/roles.
+type Roles struct {
+	Cluster string `json:"cluster"`
+	// Roles is sorted by name. It lacks the predefined roles, and those whose names begin with pgctl.
+	Roles     []RoleInfo `json:"roles" output:"items"`
+	Truncated bool       `json:"truncated,omitempty"` // there are more roles, or more databases than were examined
+}
+
+// ObjectSource tells what has made a database, role or extension.
+type ObjectSource string
+
+// Values of ObjectSource.
+const (
+	SourceManifest       ObjectSource = "manifest"
+	SourceTeam           ObjectSource = "team"           // a person, or one of their groups
+	SourceInfrastructure ObjectSource = "infrastructure" // an infrastructure role
+	SourceBuiltIn        ObjectSource = "built-in"
+	SourceSQL            ObjectSource = "sql" // nothing declares it
+)
+
+// DatabaseInfo describes a database as the primary has it.
+type DatabaseInfo struct {
+	Name       string            `json:"name"`
+	Owner      string            `json:"owner"`
+	Source     ObjectSource      `json:"source"`
+	SizeBytes  *int64            `json:"sizeBytes,omitempty"`
+	Settings   map[string]string `json:"settings,omitempty"`   // likely secrets are hidden
+	Extensions []ExtensionInfo   `json:"extensions,omitempty"` // without plpgsql
+	Access     []RoleAccess      `json:"access,omitempty"`     // of the roles that can log in and are no superusers
+	LastClient *Client           `json:"lastClient,omitempty"` // of the last 8 days
+	Problem    string            `json:"problem,omitempty"`    // why its size, extensions or access are unknown
+}
+
+// ExtensionInfo describes an installed extension.
+type ExtensionInfo struct {
+	Name    string       `json:"name"`
+	Version string       `json:"version"`
+	Schema  string       `json:"schema"`
+	Source  ObjectSource `json:"source"`
+}
+
+// RoleInfo describes a role as the primary has it.
+type RoleInfo struct {
+	Name            string            `json:"name"`
+	Source          ObjectSource      `json:"source"`
+	Attributes      []string          `json:"attributes,omitempty"` // such as LOGIN, SUPERUSER and NOINHERIT
+	MemberOf        []string          `json:"memberOf,omitempty"`
+	ConnectionLimit *int              `json:"connectionLimit,omitempty"`
+	Settings        map[string]string `json:"settings,omitempty"`   // likely secrets are hidden
+	Access          []RoleAccess      `json:"access,omitempty"`     // if it can log in and is no superuser
+	LastClient      *Client           `json:"lastClient,omitempty"` // of the last 8 days
+}
+
+// AccessLevel is the most that a role can do in a database.
+type AccessLevel string
+
+// Values of AccessLevel.
+const (
+	AccessOwner AccessLevel = "owner" // it has the privileges of the database's owner
+	AccessWrite AccessLevel = "write"
+	AccessRead  AccessLevel = "read"
+)
+
+// RoleAccess is what the privileges of a role allow it, whoever has granted them. Those on single columns are not
+// counted.
+type RoleAccess struct {
+	Role     string      `json:"role"`
+	Database string      `json:"database"`
+	Level    AccessLevel `json:"level"`
+	Partial  bool        `json:"partial,omitempty"` // it has that level on only some tables
+}
+
+// Describe returns a phrase such as "read" or "write some".
+func (a RoleAccess) Describe() string {
+	if a.Partial {
+		return string(a.Level) + " some"
+	}
+	return string(a.Level)
+}

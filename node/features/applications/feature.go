@@ -1,0 +1,125 @@
+// Package applications shows the databases and roles that a cluster has, and tells a plan what it would do to them.
+// Both ask the primary on request. Nothing is stored, and nothing runs in the background.
+package applications
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/share"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/feature"
+	"github.com/pgctl/pgctl/node/features/clients"
+	"github.com/pgctl/pgctl/node/features/teams"
+	"github.com/pgctl/pgctl/node/peer"
+	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/postgres/control"
+	"github.com/pgctl/pgctl/raftstore"
+)
+
+const (
+	methodInventory = "applications.inventory"
+	methodPreview   = "applications.preview"
+
+	inventoryTimeout = 10 * time.Second
+	previewTimeout   = 5 * time.Second
+	maxRequests      = 4 // at once on a host; each cluster has one at a time
+)
+
+type service struct {
+	feature.Env
+	clients *clients.Registry
+	slots   *share.Slots
+}
+
+// New returns the feature.
+func New(env feature.Env, recent *clients.Registry) feature.Feature {
+	s := service{Env: env, clients: recent, slots: share.New(maxRequests, 1)}
+	return feature.Feature{
+		Routes: []server.Route{
+			s.route("databases", "getDatabases", api.Databases{}, func(i inventory) any { return i.Databases }),
+			s.route("roles", "getRoles", api.Roles{}, func(i inventory) any { return i.Roles }),
+		},
+		Methods: map[string]peer.Method{
+			methodInventory: peer.Handle(peer.ServersOnly, s.serveInventory),
+			methodPreview:   peer.Handle(peer.ServersOnly, s.servePreview),
+		},
+		Planner: feature.Planner{Verify: []feature.Step{s.tellEffect}},
+	}
+}
+
+func (s service) route(what, id string, response any, part func(inventory) any) server.Route {
+	return server.Route{
+		Method: "GET", Path: "/clusters/{name}/" + what, Role: model.Viewer, Scope: server.ScopeCluster, OnServer: true,
+		Doc: server.Doc{
+			ID: id, Summary: "List the " + what + " of a cluster, with their access and their last clients",
+			Description: "Reads the catalog of each database on the primary, which can take 10 seconds.",
+			Response:    response,
+		},
+		Handler: func(w http.ResponseWriter, r *http.Request) error {
+			view, c, err := server.ReadCluster(r)
+			if err != nil {
+				return err
+			}
+
+			ctx, cancel := context.WithTimeout(r.Context(), inventoryTimeout+time.Second)
+			defer cancel()
+			var found inventory
+			if err := s.askPrimary(ctx, view.State, c, methodInventory, c.Name, &found); err != nil {
+				return err
+			}
+
+			found.complete(c, teams.NewDeps(s.Env).Sources(ctx, c), s.clients.Recent(ctx, view.State, c))
+			w.Header().Set("Cache-Control", "no-store")
+			return server.WriteJSON(w, view.Meta, part(found))
+		},
+	}
+}
+
+func (s service) askPrimary(
+	ctx context.Context, state *raftstore.State, c *model.Cluster, method string, request, response any,
+) error {
+	primary, _ := state.Primary(c.Name)
+	host, isPlaced := state.Host(primary.Host)
+	if !isPlaced || primary.Desired != model.DesiredRunning {
+		return model.Errorf(model.CodeUnavailable, "cluster %s has no running primary", c.Name).
+			WithHint("see pgctl status %s", c.Name)
+	}
+	return s.Peers.CallIdempotent(ctx, host.API, method, request, response)
+}
+
+// withPrimary calls read with the local primary of a cluster and a session in its database postgres.
+func (s service) withPrimary(ctx context.Context, cluster string, read func(*control.Handle, *pgx.Conn) error) error {
+	primary, _ := s.Store.State().Primary(cluster)
+	if primary.Host != s.Config.Name {
+		return model.Errorf(model.CodeUnavailable, "the primary of %s is not on %s", cluster, s.Config.Name)
+	}
+
+	release, err := s.slots.Acquire(ctx, cluster)
+	if err != nil {
+		return model.Errorf(model.CodeUnavailable, "host %s is busy with other such requests", s.Config.Name)
+	}
+	defer release()
+
+	pg, err := s.Handle(primary)
+	if err == nil {
+		err = withSession(ctx, pg, "postgres", func(conn *pgx.Conn) error { return read(pg, conn) })
+	}
+	if err != nil {
+		return model.Errorf(model.CodeUnavailable, "failed to read the catalogs of %s: %.200s", primary.Name, err)
+	}
+	return nil
+}
+
+func withSession(ctx context.Context, pg *control.Handle, database string, read func(*pgx.Conn) error) error {
+	conn, err := pg.Open(ctx, "pgctl-agent", database, nil)
+	if err != nil {
+		return err
+	}
+	defer conn.Close(ctx)
+	return read(conn)
+}
