@@ -69,6 +69,7 @@ declare global {
     label: string;
     cell?: (row: Row) => View;
     value?: (row: Row) => string | number;
+    isUsed?: (row: Row) => unknown;
     numeric?: boolean;
     class?: string;
     title?: string;

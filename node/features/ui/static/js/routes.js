@@ -6,6 +6,7 @@ import { adviceTab } from "./pages/cluster/advice.js";
 import { backupsTab } from "./pages/cluster/backups.js";
 import { changesTab } from "./pages/cluster/changes.js";
 import { clientsTab } from "./pages/cluster/clients.js";
+import { databasesTab } from "./pages/cluster/databases.js";
 import { clusterPage } from "./pages/cluster/frame.js";
 import { historyTab } from "./pages/cluster/incidents.js";
 import { loadTab } from "./pages/cluster/load.js";
@@ -33,6 +34,7 @@ const clusterTabs = [
   { path: "/advice", label: "Advice", tab: adviceTab },
   { path: "/clients", label: "Clients", tab: clientsTab },
   { path: "/history", label: "History", tab: historyTab },
+  { path: "/databases", label: "Databases", tab: databasesTab },
 ];
 
 // Routes with a label appear in the top bar. The first is the default.

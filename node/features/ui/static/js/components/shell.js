@@ -40,7 +40,7 @@ const SHORTCUTS = [
   [["/"], "Search"],
   [["j", "k"], "Next or previous row; Enter opens it"],
   [["c", "h", "o", "e"], "Clusters, hosts, operations, events"],
-  [["1", "…", "9", "0"], "Tabs of a cluster"],
+  [["1", "…", "9", "0", "d"], "Tabs of a cluster"],
   [["Space"], "Pause or play pgview and logs"],
   [["←", "→"], "One second back or forward; ten with Shift"],
   [["l"], "Return to the present"],

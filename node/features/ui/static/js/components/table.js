@@ -7,11 +7,12 @@ const PAGE_SIZE = 100; // rows drawn at first, which keeps a redraw cheap howeve
 /**
  * A column is {label, cell(row), value(row), numeric, class, title}. It is sortable if it has value, which also
  * serves as the default cell. Numeric columns are aligned to the right and start with the largest value. false
- * leaves a column out.
+ * leaves a column out. A column with isUsed(row) appears once that is true for a row, and then stays.
  * @template Row
  */
 export class Table {
   limit = PAGE_SIZE;
+  #used = new Set();
 
   /**
    * The options are key(row), rowClass(row), the text for an empty table, and the label of the column to sortBy.
@@ -52,15 +53,24 @@ export class Table {
       this.limit += 5 * PAGE_SIZE;
       this.page.update();
     };
-    return h("div.table",
+    const columns = this.#usedColumns(rows);
+    return h("div.table", { rendered: keepFitting },
       h("table",
-        h("thead", h("tr", this.columns.map((column) => this.#heading(column)))),
+        h("thead", h("tr", columns.map((column) => this.#heading(column)))),
         h("tbody", rows.slice(0, this.limit).map((row) =>
-          h("tr", { key: key?.(row), class: rowClass?.(row), onclick: followRowLink }, cells(this.columns, row))))),
+          h("tr", { key: key?.(row), class: rowClass?.(row), onclick: followRowLink }, cells(columns, row))))),
       rows.length === 0 && empty(emptyText),
       rows.length > this.limit &&
         h("footer", `${number(this.limit)} of ${number(rows.length)}`,
           h("button", { onclick: showMore }, "Show more")));
+  }
+
+  /** @param {Row[]} rows */
+  #usedColumns(rows) {
+    for (const column of this.columns) {
+      if (!column.isUsed || rows.some(column.isUsed)) this.#used.add(column);
+    }
+    return this.columns.filter((column) => this.#used.has(column));
   }
 
   /** @param {Column<Row>} column */
@@ -84,9 +94,30 @@ export class Table {
  * @param {Row[]} rows
  */
 export const plainTable = (columns, rows) =>
-  h("div.table", h("table",
+  h("div.table", { rendered: keepFitting }, h("table",
     h("thead", h("tr", columns.map((c) => h("th", { scope: "col", class: classOf(c), title: c.title }, c.label)))),
     h("tbody", rows.map((row) => h("tr", cells(columns, row))))));
+
+const MAX_TIGHTNESS = 2; // see components.css
+
+/**
+ * Makes a table tighter whenever it is wider than its frame. It loosens only with the window, so it does not flicker.
+ * @param {Record<string, any>} frame
+ */
+function keepFitting(frame, isNew) {
+  if (!isNew) return;
+  let fittedTo;
+  function fit() {
+    if (fittedTo !== innerWidth) delete frame.dataset.tightness;
+    fittedTo = innerWidth;
+    for (let n = Number(frame.dataset.tightness ?? 0); n < MAX_TIGHTNESS && frame.scrollWidth > frame.clientWidth; n++) {
+      frame.dataset.tightness = n + 1;
+    }
+  }
+  const observer = new ResizeObserver(() => requestAnimationFrame(fit));
+  observer.observe(/** @type {Element} */ (frame));
+  observer.observe(frame.firstChild);
+}
 
 const collator = new Intl.Collator("en", { numeric: true });
 const classOf = (column) => [column.numeric && "numeric", column.class].filter(Boolean).join(" ");
@@ -99,7 +130,7 @@ const classOf = (column) => [column.numeric && "numeric", column.class].filter(B
 const cells = (columns, row) =>
   columns.map((column) => {
     const content = (column.cell ?? column.value)(row) ?? MISSING;
-    const title = column.class === "short" && content !== MISSING && content; // the cell may cut it off
+    const title = column.class?.startsWith("short") && content !== MISSING && content; // the cell may cut it off
     return h("td", { class: classOf(column) + (content === MISSING ? " missing" : ""), title }, content);
   });
 

@@ -12,6 +12,7 @@ import { isUp } from "../hosts.js";
 import { hasBackups, windowStart } from "./backups.js";
 import { undoChange } from "./changes.js";
 import { lockoutNotice } from "./clients.js";
+import { addDatabase } from "./databases.js";
 
 let announcement;
 
@@ -19,7 +20,7 @@ let announcement;
 export const announce = (message) => (announcement = { message });
 
 /**
- * Returns the views {buttons, backupButtons, drillButton, scrubButton, undoButton, view}.
+ * Returns the views {buttons, backupButtons, drillButton, scrubButton, undoButton, databaseButton, view}.
  * An action is a function (detail, values, set) that describes its dialog as
  * {title, body, label, danger, confirmName, disabled, run}. values holds the user's choices, and set(name) returns a
  * function that changes one. run(post) resolves to a message, or to nothing if the dialog is to stay open.
@@ -96,8 +97,9 @@ export function clusterActions(page, cluster) {
   /** @param {API.DataChange} c */
   const undoButton = (c) => h("button",
     { "aria-label": `Undo the change of ${c.object ?? c.database}`, onclick: () => open(undoChange(c)) }, "Undo…");
+  const databaseButton = () => h("button", { onclick: () => open(addDatabase) }, "Add a database…");
   const buttons = () => headerButtons(cluster.value, open);
-  return { buttons, backupButtons, drillButton, scrubButton, undoButton, view };
+  return { buttons, backupButtons, drillButton, scrubButton, undoButton, databaseButton, view };
 }
 
 const nameInput = (name, onchange) =>

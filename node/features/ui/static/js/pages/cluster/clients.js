@@ -18,7 +18,7 @@ const APPLICATION = [
 ];
 
 /** @param {API.Client} c */
-const lastSeen = (c) => (c.sessions > 0 ? "now" : dateTime(c.lastSeen));
+export const lastSeen = (c) => (c.sessions > 0 ? "now" : dateTime(c.lastSeen));
 
 /** @type {Column<API.Client>[]} */
 const CLIENTS = [

@@ -14,20 +14,42 @@ function withPassword({ driver, dsn }, password) {
   return driver === "jdbc" ? `${dsn}&password=${escaped}` : dsn.replace("@", () => `:${escaped}@`);
 }
 
+/** @typedef {{databases: string[], roles: string[]}} Choices */
+
+/** @type {(spec: API.ClusterSpec) => Choices} */
+const declared = ({ databases, preparedDatabases, users = {} }) => ({
+  databases: Object.keys({ ...databases, ...preparedDatabases }).sort(),
+  roles: Object.keys(users).filter((name) => !users[name]?.includes("NOLOGIN")),
+});
+
+/** @type {(kind: string, names: string[]) => string[][]} */
+const options = (kind, names) => [...new Set(names)].filter(Boolean).map((name) => [name, `${kind} ${name}`]);
+
 /**
  * Returns a view of the connection strings. A password is read only on request, because that is audited.
  * @param {Page} page
  * @param {Resource<Detail>} cluster
+ * @param {() => Choices} [existing] returns what the primary has, to be offered instead of what the manifest declares
  */
-export function connectCard(page, cluster) {
+export function connectCard(page, cluster, existing) {
   const { name } = page.params;
   const isReadOnly = cluster.value.status.phase === "following";
   /** @type {ParamsOf<"GET", "/clusters/{name}/dsn">} */
   const query = { name, driver: "libpq", replica: isReadOnly, pooler: false };
-  const dsn = poll(page, 10_000, () => get(page, "/clusters/{name}/dsn", query));
+  const dsn = poll(page, 10_000, () => {
+    // The API does not guess. Here, the selected values are in plain view.
+    const { databases, roles } = declared(cluster.value.cluster.spec);
+    const database = query.database ?? databases[0];
+    const user = query.user ?? (databases.includes(database) ? undefined : roles[0]);
+    return get(page, "/clusters/{name}/dsn", { ...query, database, user });
+  });
   const set = (parameter) => (value) => {
     query[parameter] = value;
     dsn.refresh();
+  };
+  const setDatabase = (database) => {
+    query.user = undefined;
+    set("database")(database);
   };
   /** @type {Partial<API.Password & {error: APIError}>} */
   let secret = {};
@@ -54,14 +76,15 @@ export function connectCard(page, cluster) {
     ];
   }
   return () => {
-    const { pooler, users = {} } = cluster.value.cluster.spec;
+    const { spec } = cluster.value.cluster;
+    const { databases, roles } = existing?.() ?? declared(spec);
+    const database = query.database ?? dsn.value?.database;
     const user = query.user ?? dsn.value?.user;
-    const logins = Object.keys(users).filter((name) => !users[name]?.includes("NOLOGIN"));
-    const names = [...new Set([...logins, user, "postgres"])];
     return card("Connect", [
-      pooler && toggle("Through the pooler", query.pooler, set("pooler")),
+      spec.pooler && toggle("Through the pooler", query.pooler, set("pooler")),
       segments("Target", [[false, "Read-write"], [true, "Read-only"]], query.replica, set("replica")),
-      user && select("User", names.map((name) => [name, name]), user, set("user")),
+      database && select("Database", options("Database", [...databases, database]), database, setDatabase),
+      database && select("User", options("Role", [...roles, user, "postgres"]), user, set("user")),
       select("Driver", DRIVERS.map((driver) => [driver, driver]), query.driver, set("driver")),
     ], h("div.body", loaded(dsn, body)));
   };

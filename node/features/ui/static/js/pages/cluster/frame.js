@@ -10,6 +10,8 @@ import { describeSource, sourceKind } from "../editor/source.js";
 import { clusterActions } from "./actions.js";
 import { ownerKind } from "./manifest.js";
 
+const TAB_KEYS = "1234567890d";
+
 /** @type {Resource<Detail>} */
 let previous; // the resource of the last cluster page, which spares a blank moment between its tabs
 
@@ -39,7 +41,7 @@ export function clusterPage(page, tabs, selected) {
   /** @type {ReturnType<Tab>} */
   let tab;
   /** @type {Record<string, () => unknown>} */
-  const keys = Object.fromEntries(tabs.map((t, i) => [(i + 1) % 10, () => (location.hash = base + t.path)]));
+  const keys = Object.fromEntries(tabs.map((t, i) => [TAB_KEYS[i], () => (location.hash = base + t.path)]));
   keys.a = openMenu;
   function body() {
     tab ??= selected.tab(page, cluster, actions);
@@ -52,15 +54,15 @@ export function clusterPage(page, tabs, selected) {
     const formerOwner = cluster.value?.cluster.status.formerOwner;
     return [
       h("div.page-header",
-        h("h1", name),
-        status && badge(sentence(status.health), HEALTH_TONES[status.health]),
-        source && h("span", { title: `Managed by ${describeSource(source)}` }, badge(sourceKind(source), "info")),
-        formerOwner && h("a", { href: `#${base}/manifest` }, badge(`Adopted from ${ownerKind(formerOwner)}`)),
-        status && muted(status.summary),
-        h("span.spacer"),
+        h("div.heading",
+          h("h1", name),
+          status && badge(sentence(status.health), HEALTH_TONES[status.health]),
+          source && h("span", { title: `Managed by ${describeSource(source)}` }, badge(sourceKind(source), "info")),
+          formerOwner && h("a", { href: `#${base}/manifest` }, badge(`Adopted from ${ownerKind(formerOwner)}`)),
+          status && muted(status.summary)),
+        status && may("operator") && h("div.actions", actions.buttons()),
         h("nav.tabs", { "aria-label": "Cluster" }, tabs.map((t) =>
-          h("a", { href: "#" + base + t.path, "aria-current": t === selected ? "page" : null }, t.label))),
-        status && may("operator") && h("div.actions", actions.buttons())),
+          h("a", { href: "#" + base + t.path, "aria-current": t === selected ? "page" : null }, t.label)))),
       actions.view(),
       loaded(cluster, body),
     ];

@@ -12,12 +12,14 @@ import { SILENT_MS } from "../hosts.js";
 import { operationList } from "../operations.js";
 import { hasBackups, nextRun } from "./backups.js";
 import { connectCard } from "./connect.js";
+import { poolsCard } from "./pools.js";
 import { vitalCharts } from "./vitals.js";
 
 /** @type {Tab} */
 export function overviewTab(page, cluster) {
   const connect = connectCard(page, cluster);
   const charts = vitalCharts(page);
+  const pools = poolsCard(page, cluster);
   const events = eventList(page, page.params.name);
   const operations = operationList(page, page.params.name);
   const loads = poll(page, 10_000, async () => (await get(page, "/load")).clusters);
@@ -29,6 +31,7 @@ export function overviewTab(page, cluster) {
     topology(cluster.value),
     facts(cluster.value),
     !cluster.value.cluster.deleted && connect(),
+    pools(),
     slotsCard(cluster.value.status.slots),
     pubSubCard(cluster.value.status.pubSub),
     operations(),

@@ -15,7 +15,7 @@ import { convert, Draft, loadCluster } from "./draft.js";
 import { focusField } from "./fields.js";
 import { clusterForm } from "./form.js";
 import { loadInstallation, newDocument } from "./installation.js";
-import { changeList, isDisruptive, planCard } from "./plan.js";
+import { changeList, isDisruptive, needsConfirmation, planCard } from "./plan.js";
 import { forSource, sourceKind, sourceNotice } from "./source.js";
 /** @import { DraftState } from "./draft.js" */
 
@@ -175,7 +175,7 @@ class Editor {
     if (!plan || !isCurrent) return null;
     if (draft.isNew) return status("Ready to create", "good");
     const changes = plan.changes ?? [];
-    if (changes.some(isDisruptive)) return status(`${count(changes.length, "change")}; clients are affected`, "warn");
+    if (needsConfirmation(plan)) return status(`${count(changes.length, "change")}; clients are affected`, "warn");
     return changes.length > 0 && status(count(changes.length, "change"), "good");
   }
 
@@ -194,7 +194,7 @@ class Editor {
     if (!this.#canSubmit() || !form.reportValidity()) return;
 
     const { draft } = this;
-    if (!draft.isNew && draft.outcome.plan.changes.some(isDisruptive)) {
+    if (!draft.isNew && needsConfirmation(draft.outcome.plan)) {
       this.#confirming = draft.outcome.plan;
       this.page.update();
     } else {
@@ -220,13 +220,14 @@ class Editor {
   }
 
   #confirmation() {
-    const { name, changes, wait } = this.#confirming;
+    const { name, changes, wait, lockouts = [] } = this.#confirming;
     const onclose = () => {
       this.#confirming = undefined;
       this.page.update();
     };
     return dialog({ title: `Apply these changes to ${name}?`, onclose },
       notice("warn", "They can disconnect applications or lock them out", wait && `The restart ${wait.message}.`),
+      lockouts.map((lockout) => h("div.notice.warn", lockout)),
       changeList(changes.filter(isDisruptive)),
       h("footer",
         h("button", { autofocus: true, onclick: closeDialog }, "Back"),

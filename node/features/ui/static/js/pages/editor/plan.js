@@ -11,6 +11,8 @@ import { focusField, problemText } from "./fields.js";
 const HARMLESS = ["none", "create", "reload", "sql", "endpoints", "sync rule", "add instance", "start"];
 /** @param {API.Change} change */
 export const isDisruptive = (change) => !HARMLESS.includes(change.effect);
+/** @param {API.ClusterPlan} plan */
+export const needsConfirmation = ({ changes = [], lockouts = [] }) => lockouts.length > 0 || changes.some(isDisruptive);
 
 /** @param {string} path */
 const shortPath = (path) => path.replace(/^spec\.(postgresql\.parameters\.|pgctl\.)?/, "");

@@ -29,7 +29,7 @@ const waitEvent = (p) => p.waitEvent && `${p.waitEventType}: ${p.waitEvent}`;
 const blockers = (p) => (p.blockedBy ?? []).map((pid) => pid || "prepared xact");
 
 /**
- * A numeric column that highlights large values and dims zeros.
+ * A numeric column that highlights large values and dims zeros. While all are zero, it leaves its room to the query.
  * @param {keyof API.Process} field
  */
 function usage(label, title, field, format, heavy) {
@@ -38,7 +38,7 @@ function usage(label, title, field, format, heavy) {
     if (value == null) return null;
     return h("span", { class: value >= heavy ? "heavy" : value === 0 && "zero" }, format(value));
   }
-  return { label, title, numeric: true, class: field, value: (p) => p[field], cell };
+  return { label, title, numeric: true, class: field, value: (p) => p[field], isUsed: (p) => p[field], cell };
 }
 
 /** @returns {Column<ProcessRow>[]} */
@@ -54,7 +54,7 @@ function columns(open) {
   };
   return [
     { label: "PID", class: "pid", value: (p) => p.pid, cell: pid },
-    { label: "Lock", cell: lock },
+    { label: "Lock", cell: lock, isUsed: (p) => p.blockedBy || p.blocks > 0 },
     { label: "Type", class: "short", value: (p) => p.type?.replace("client backend", "backend") },
     { label: "State", value: (p) => p.state, cell: (p) => p.state?.replace("transaction", "xact") },
     usage("utime", "CPU in user mode, in percent of one core", "utime", percent, HEAVY_CPU),
@@ -62,12 +62,12 @@ function columns(open) {
     usage("Read", "Read from storage", "read", rate, HEAVY_IO),
     usage("Write", "Written to storage", "write", rate, HEAVY_IO),
     usage("Memory", "Private memory (RssAnon), without shared buffers", "privateMemory", bytes, 1 << 30),
-    usage("Age", "Age of the transaction", "transactionAgeMs", duration, 300_000),
+    { ...usage("Age", "Age of the transaction", "transactionAgeMs", duration, 300_000), isUsed: undefined },
     { label: "Wait event", class: "short", value: waitEvent },
     { label: "Database", class: "short", value: (p) => p.database },
     { label: "User", class: "short", value: (p) => p.user },
-    { label: "Application", class: "short", value: (p) => p.application },
-    { label: "Client", class: "short", value: (p) => p.client },
+    { label: "Application", class: "short secondary", value: (p) => p.application, isUsed: (p) => p.application },
+    { label: "Client", class: "short secondary", value: (p) => p.client },
     { label: "Query", class: "fill", value: (p) => p.query, cell: (p) => p.query && h("code", p.query) },
   ];
 }
