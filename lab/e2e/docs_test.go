@@ -17,6 +17,8 @@ import (
 	"github.com/creack/pty"
 	"sigs.k8s.io/yaml"
 
+	"github.com/pgctl/pgctl/lab/drivers"
+	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/lab/transcript"
 )
 
@@ -162,8 +164,9 @@ func (r pageRun) resolve(text string) string {
 	return strings.ReplaceAll(r.ids.Resolve(text), "/var/lib/pgctl-dev", testbed.dir)
 }
 
-// keepVariables precedes each command, so that those of a page seem to share a shell.
-const keepVariables = `set -a; [ ! -e "$0" ] || . "$0"; trap 'export -p >"$0"' EXIT` + "\n"
+// keepVariables precedes each command, so that those of a page seem to share a shell. What a command starts in the
+// background outlives its terminal.
+const keepVariables = `trap '' HUP; set -a; [ ! -e "$0" ] || . "$0"; trap 'export -p >"$0"' EXIT` + "\n"
 
 // run runs a command in a terminal, which prompts need.
 func (r pageRun) run(step *transcript.Step) (output string, succeeded bool) {
@@ -172,7 +175,12 @@ func (r pageRun) run(step *transcript.Step) (output string, succeeded bool) {
 	c := exec.CommandContext(ctx, "sh", "-c", keepVariables+r.resolve(step.Text), filepath.Join(r.dir, ".variables"))
 	c.Cancel = func() error { return syscall.Kill(-c.Process.Pid, syscall.SIGKILL) }
 	c.Dir = r.dir
-	c.Env = append(testbed.env, "PAGER=cat", "TZ=UTC", "PATH="+filepath.Dir(testbed.binary)+":"+os.Getenv("PATH"))
+	nodeTools := filepath.Join(drivers.CacheDir(), "node_modules/.bin")
+	path := []string{filepath.Dir(testbed.binary), nodeTools, os.Getenv("PATH")}
+	if exporter, err := harness.PostgresExporter(); err == nil {
+		path = append(path, filepath.Dir(exporter))
+	}
+	c.Env = append(testbed.env, "PAGER=cat", "TZ=UTC", "PATH="+strings.Join(path, ":"))
 	terminal, err := pty.StartWithSize(c, &pty.Winsize{Rows: 50, Cols: 160})
 	r.must(err)
 	defer terminal.Close()

@@ -26,8 +26,10 @@ type Pool struct {
 	Database string
 	User     string
 	Clients  int
+	Waiting  int           // those of the clients that wait for a connection to PostgreSQL
 	Busy     int           // connections to PostgreSQL that serve a client
-	MaxWait  time.Duration // of the clients that wait for one, in whole seconds
+	Idle     int           // and those that are ready for one
+	MaxWait  time.Duration // of the waiting clients
 }
 
 // Pools returns all pools but that of the admin console. It fails like Ping.
@@ -47,8 +49,10 @@ func (p Process) Pools(ctx context.Context) ([]Pool, error) {
 			Database: row["database"],
 			User:     row["user"],
 			Clients:  number("cl_active") + number("cl_waiting"),
+			Waiting:  number("cl_waiting"),
 			Busy:     number("sv_active"),
-			MaxWait:  time.Duration(number("maxwait")) * time.Second,
+			Idle:     number("sv_idle") + number("sv_used"),
+			MaxWait:  time.Duration(number("maxwait"))*time.Second + time.Duration(number("maxwait_us"))*time.Microsecond,
 		})
 	}
 	return pools, err
