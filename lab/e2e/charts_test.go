@@ -94,6 +94,8 @@ func TestCharts(t *testing.T) {
 	}
 	mustRun(t, "switchover", cluster, "--yes")
 	waitHealthy(t, cluster, 2)
+	w := startWriter(t, cluster) // an idle cluster may have no transaction to record
+	defer w.Stop()
 
 	b.Open(startCLI(t, "ui", cluster, "--no-browser")())
 	checkOverviewCharts(b)
