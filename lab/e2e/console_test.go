@@ -209,6 +209,7 @@ func checkPgviewPage(t *testing.T, b *browser.Browser, cluster, primary string) 
 	if err := unix.Statfs(testbed.dir, &fs); err != nil || fs.Type == unix.TMPFS_MAGIC {
 		column = "utime"
 	}
+	b.Await(`find(".processes th button", %q)`, column)        // it appears with the first value above zero
 	b.Eval(`find(".processes th button", %q).focus()`, column) // the columns move too much for the mouse
 	b.Press("Enter")
 	b.Await(`%s[0] == %s && parseFloat(%[1]s[0].querySelector(".%[3]s").innerText) > 0`,
@@ -224,6 +225,7 @@ func checkPgviewPage(t *testing.T, b *browser.Browser, cluster, primary string) 
 	moment := b.Eval(`$(".moment").value`)
 	b.Await(`Date.parse($(".moment").value) >= Date.parse(%s) + 2000`, moment) // the chain outlasts that second
 
+	b.Await("%s", row(chain[2]))
 	b.Eval(`%s.querySelector("button").focus()`, row(chain[2]))
 	b.Press("Enter")
 	b.Click(`find("dialog button", "Cancel query")`)

@@ -69,6 +69,7 @@ func TestCalmClusterIsCheapAndLeavesNoTraces(t *testing.T) {
 		maxRoundTrips = 90          // of each instance
 		maxLogins     = 8
 		maxRaftWrites = 3
+		loggedQuery   = `LOG: +(duration|temporary file|received repl).*`
 		parameters    = `log_duration: "on", log_replication_commands: "on", log_temp_files: "0", work_mem: 160kB, ` +
 			`track_activity_query_size: 16kB, log_line_prefix: "%m <%a> "`
 	)
@@ -94,10 +95,15 @@ func TestCalmClusterIsCheapAndLeavesNoTraces(t *testing.T) {
 	statements := connectAsAgent(t, name, primary)
 	time.Sleep(15 * time.Second) // the audits that follow the creation
 
+	// A standby probes a primary that it does not hear from, as a role that may not turn the log off.
+	probeQuery := regexp.MustCompile(`(?m)^.*<pgctl-probe> ` + loggedQuery)
+	countProbes := func() int { return len(probeQuery.FindAllString(wholeLogs(t), -1)) }
+
 	// A busy machine makes agents suspicious, so any one window within the budget will do.
 	eventuallyWithin(t, 4*window, "the cluster stays within its budget", func() (bool, string) {
 		textOf(t, statements, "select count(*)::text from pg_stat_statements_reset()")
 		index := readDetail(t, name).Index
+		earlierProbes := countProbes()
 		before := map[string]usage{}
 		for instance, conn := range instances {
 			before[instance] = usageOf(t, conn)
@@ -113,13 +119,14 @@ func TestCalmClusterIsCheapAndLeavesNoTraces(t *testing.T) {
 			used = append(used, fmt.Sprintf("%s: %+v", instance, u))
 		}
 		writes := readDetail(t, name).Index - index
-		t.Logf("%v, %d Raft writes", used, writes)
-		return ok && writes <= maxRaftWrites, "see above"
+		probes := countProbes() - earlierProbes
+		t.Logf("%v, %d Raft writes, %d queries of probes", used, writes, probes)
+		return ok && writes <= maxRaftWrites && probes == 0, "see above"
 	})
 
-	checkReplicationRows(t, name, instances)
 	checkOwnStatements(t, statements)
-	ownQuery := regexp.MustCompile(`(?m)^.*<pgctl-(agent|monitor|probe)> LOG: +(duration|temporary file|received repl).*`)
+	checkReplicationRows(t, name, instances)
+	ownQuery := regexp.MustCompile(`(?m)^.*<pgctl-(agent|monitor)> ` + loggedQuery)
 	if found := ownQuery.FindString(wholeLogs(t)); found != "" {
 		t.Errorf("the log has a query of pgctl: %s", found)
 	}
