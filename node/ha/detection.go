@@ -17,6 +17,8 @@ func primaryFailed(v *View, primary *Member) (reason string, failed bool) {
 	switch {
 	case primary == nil:
 		return "the primary instance no longer exists", true
+	case primary.inContact() && allDisksStall(v):
+		return "the disks of all instances have stalled", false
 	case cannotWrite(v, primary):
 		return primary.Instance + " cannot write: " + primary.diskFault().Describe(primary.Host), true
 	case primary.inContact():

@@ -1,6 +1,7 @@
 package ha
 
 import (
+	"slices"
 	"time"
 
 	"github.com/pgctl/pgctl/model"
@@ -12,6 +13,10 @@ const DiskStallTimeout = ConfirmedHangTimeout
 // diskFaultLife is how long a host may send heartbeats without repeating a fault before it counts as repaired.
 const diskFaultLife = 3 * CheckInterval
 
+// stallMemory is how long a stall counts as recent after its last report. Disks that have stalled together do not resume
+// at the same instant.
+const stallMemory = CheckInterval + ConfirmedHangTimeout
+
 // diskEvidence is what a host last said about its disks.
 type diskEvidence struct {
 	faults model.DiskFaults
@@ -21,7 +26,21 @@ type diskEvidence struct {
 // RecordDiskFaults replaces the faults of a host, which must repeat them every CheckInterval. They stay while the host
 // is silent, because they are then the likely cause.
 func (h *HeartbeatTracker) RecordDiskFaults(host string, faults model.DiskFaults) {
-	h.evidenceOf(host).disks = diskEvidence{faults, h.now}
+	e := h.evidenceOf(host)
+	e.disks = diskEvidence{faults, h.now}
+
+	stalls := slices.DeleteFunc(slices.Clone(faults), func(f model.DiskFault) bool { return f.State != model.DiskStalled })
+	if len(stalls) > 0 {
+		e.stalls = diskEvidence{stalls, h.now}
+		e.link = linkEvidence{} // the stall explains why PostgreSQL has sent nothing
+	}
+}
+
+func (e *hostEvidence) recentStalls(now time.Duration) model.DiskFaults {
+	if now-e.stalls.at > stallMemory {
+		return nil
+	}
+	return e.stalls.faults
 }
 
 func (e *hostEvidence) diskFaults() model.DiskFaults {
@@ -38,6 +57,17 @@ func (m *Member) diskFault() model.DiskFault {
 		return m.HostStatus.DiskFaults.Of(m.Instance)
 	}
 	return m.HostStatus.DiskFaults.Of("")
+}
+
+// allDisksStall reports whether there are several members, and the disk of each has recently stalled, as when they share
+// their storage. No standby would do better than the primary.
+func allDisksStall(v *View) bool {
+	for i := range v.Members {
+		if m := &v.Members[i]; m.HostStatus.RecentStalls.Of(m.Instance).State == "" {
+			return false
+		}
+	}
+	return len(v.Members) > 1
 }
 
 // cannotWrite reports whether the primary's host has found its disk stalled or failed, and a standby has confirmed that

@@ -31,6 +31,8 @@ type HostStatus struct {
 	NoTransferTo []string `json:"noTransferTo,omitempty"`
 	// DiskFaults lists the disks that the host has last reported as stalled or failed.
 	DiskFaults model.DiskFaults `json:"diskFaults,omitempty"`
+	// RecentStalls lists the disks that it has reported as stalled in the last seconds, even if they work again.
+	RecentStalls model.DiskFaults `json:"recentStalls,omitempty"`
 }
 
 // Heard reports whether the host has ever sent a heartbeat.
@@ -82,6 +84,7 @@ type hostEvidence struct {
 	askAt      map[string]time.Duration
 	electionAt time.Duration
 	disks      diskEvidence
+	stalls     diskEvidence // the last report that had any
 	link       linkEvidence
 }
 
@@ -124,6 +127,7 @@ func (h *HeartbeatTracker) Host(name string) HostStatus {
 		Age: h.now - e.heardAt, Silence: max(h.now-e.due, 0), Checkers: e.checkers,
 		FailingOver: h.now-e.electionAt < ProgressTimeout, Unheard: h.hosts[name] == nil, DiskFaults: e.diskFaults(),
 		NoTransferTo: e.link.current(h.now),
+		RecentStalls: e.recentStalls(h.now),
 	}
 	if !s.Unheard && s.Age <= StandbyTimeout {
 		s.UpFor = h.now - e.heardSince

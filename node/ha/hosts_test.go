@@ -124,3 +124,23 @@ func TestPauseOfTheServerIsNoSilence(t *testing.T) {
 		t.Errorf("the host is %s", w.Host("p").State)
 	}
 }
+
+// PostgreSQL on a stalled disk answers no test transfer, whether the test ends before the stall is reported or after.
+func TestStalledDiskIsNoFaultyLink(t *testing.T) {
+	tracker := ha.NewHeartbeatTracker()
+	failTest := func() { tracker.RecordLinkTest("a", []string{"b", "c"}) }
+	for _, step := range []struct {
+		name   string
+		do     func()
+		faulty bool
+	}{
+		{"a failed test", failTest, true},
+		{"a stall", func() { tracker.RecordDiskFaults("a", model.DiskFaults{{State: model.DiskStalled}}) }, false},
+		{"a test during the stall", failTest, false},
+	} {
+		step.do()
+		if got := tracker.Host("a").LinkIsFaulty(); got != step.faulty {
+			t.Errorf("after %s, the link is faulty: %t", step.name, got)
+		}
+	}
+}

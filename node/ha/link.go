@@ -28,9 +28,11 @@ type linkEvidence struct {
 	at        time.Duration // observer time
 }
 
-// RecordLinkTest stores HostStatus.NoTransferTo.
+// RecordLinkTest stores HostStatus.NoTransferTo, unless a stalled disk may have kept the host from answering.
 func (h *HeartbeatTracker) RecordLinkTest(host string, failedFor []string) {
-	h.evidenceOf(host).link = linkEvidence{failedFor, h.now}
+	if e := h.evidenceOf(host); len(e.recentStalls(h.now)) == 0 {
+		e.link = linkEvidence{failedFor, h.now}
+	}
 }
 
 func (e *linkEvidence) current(now time.Duration) []string {

@@ -96,6 +96,24 @@ func TestOtherStalledDisksCauseNoFailover(t *testing.T) {
 	}
 }
 
+// Shared storage stalls, and the primary's disk is the last to resume. It is replaced only if it stays behind.
+func TestDisksResumeOneAfterAnother(t *testing.T) {
+	for lag, wantFailover := range map[time.Duration]bool{time.Second: false, time.Minute: true} {
+		for seed := range uint64(10) {
+			f, w := sharedDiskFleet(t, seed, 1)
+			for h := range 3 {
+				w.hosts[h].stalledUntil = w.now + 8*time.Second
+			}
+			w.hosts[0].stalledUntil += lag
+
+			f.run(t, 15*time.Second)
+			if (f.elections() > 0) != wantFailover {
+				t.Errorf("lag of %s, seed %d: %d failovers", lag, seed, f.elections())
+			}
+		}
+	}
+}
+
 func TestWalksWithRaftOnDataDisk(t *testing.T) {
 	for seed := range uint64(100) {
 		o := RandomOptions(seed + 1)
