@@ -237,7 +237,7 @@ type BackupOutcome struct {
 	Seconds  float64   `json:"seconds,omitempty"`  // that it took to succeed
 	Error    string    `json:"error,omitempty"`
 	Failures int       `json:"failures,omitempty"` // in a row
-	Retry    time.Time `json:"retry,omitzero"`     // when a backup or dump is due again, whatever its schedule says
+	Retry    time.Time `json:"retry,omitzero"`     // when the work is due again, whatever its schedule says
 	// Regular is set for an extra backup, to Finished of the last other one. The schedule then counts from there.
 	Regular time.Time `json:"regular,omitzero"`
 	// Reasons are those of the error.

@@ -167,25 +167,36 @@ func checkBackups(h *health.Check, r model.ClusterRepository) {
 		})
 	}
 	if t := state.Last[model.OpDrill]; t.Error != "" {
-		hint := "remove the cause, then run pgctl backup verify " + name
-		switch {
-		case slices.Contains(t.Reasons, model.ErrAmcheck):
-			hint = "the cluster itself may have this fault, which no scrub looks for: run pg_amcheck on it, and repair the " +
-				"index or rows before the next backup and pgctl backup verify " + name
-		case len(t.Findings.BadBackups) > 0:
-			hint = "the backup no longer counts; once pgctl backup list " + h.Cluster.Name + " shows a later one, run " +
-				"pgctl backup verify " + name
-		}
-		h.Add(api.Problem{
-			Code:          codeDrillFailed,
-			Level:         api.LevelDegraded,
-			Message:       "the last restore drill has failed",
-			Reason:        t.Error,
-			Instance:      t.Instance,
-			Hint:          hint,
-			NeedsOperator: true,
-		})
+		h.Add(drillProblem(h, r, t, "pgctl backup verify "+name))
 	}
+}
+
+// drillProblem describes a drill that has failed. verify is the command that repeats it.
+func drillProblem(h *health.Check, r model.ClusterRepository, failure model.BackupOutcome, verify string) api.Problem {
+	p := api.Problem{
+		Code:          codeDrillFailed,
+		Level:         api.LevelDegraded,
+		Message:       "the last restore drill has failed",
+		Reason:        failure.Error,
+		Instance:      failure.Instance,
+		Hint:          "remove the cause, then run " + verify,
+		NeedsOperator: true,
+	}
+
+	switch {
+	case slices.Contains(failure.Reasons, model.ErrAmcheck):
+		p.Hint = "the cluster itself may have this fault, which no scrub looks for: run pg_amcheck on it, and repair the " +
+			"index or rows before the next backup and " + verify
+	case len(failure.Findings.BadBackups) > 0:
+		p.Hint = "the backup no longer counts; once pgctl backup list " + h.Cluster.Name + " shows a later one, run " + verify
+	case !hasJudgedData(failure) && r.Spec.VerifySchedule != "":
+		p.Hint = "remove the cause; pgctl retries by itself, and to retry now, run " + verify
+		p.Command = verify
+		p.NeedsOperator = false
+	case !hasJudgedData(failure):
+		p.Command = verify
+	}
+	return p
 }
 
 func checkReadBack(h *health.Check, r model.ClusterRepository) {

@@ -17,6 +17,9 @@ import (
 const (
 	firstRetry = 10 * time.Second // after a failure; doubles up to lastRetry
 	lastRetry  = time.Hour
+	// A drill restores the whole cluster, so it backs off further, and pauses for a multiple of its last attempt.
+	lastDrillRetry   = 24 * time.Hour
+	drillPauseFactor = 10
 	// maxAttempts is how often an operation may be interrupted. A rolling restart can do that once per instance.
 	maxAttempts = 10
 )
@@ -91,7 +94,7 @@ func withOutcome(s model.BackupState, op model.Operation, now time.Time) model.B
 		next.Reasons = op.Error.Reasons
 		next.Findings = op.Findings
 		next.Failures = last.Failures + 1
-		next.Retry = now.Add(backoff.Delay(next.Failures, firstRetry, lastRetry))
+		next.Retry = retryTime(op, next)
 	case model.OpCanceled: // it says nothing about the backups, but the schedule must not start it again at once
 		next = last
 		broken := op.Kind == model.OpBackup && model.Series{Backups: s.Backups, Gaps: s.Gaps}.Broken() != ""
@@ -109,6 +112,27 @@ func withOutcome(s model.BackupState, op model.Operation, now time.Time) model.B
 		next.Regular = cmp.Or(last.Regular, last.Finished)
 	}
 	return s.WithLast(op.Kind, next)
+}
+
+// retryTime returns when an operation that has failed is due again, or zero if a repetition would tell nothing new.
+func retryTime(op model.Operation, failure model.BackupOutcome) time.Time {
+	if op.Kind != model.OpDrill {
+		return failure.Finished.Add(backoff.Delay(failure.Failures, firstRetry, lastRetry))
+	}
+	if hasJudgedData(failure) {
+		return time.Time{}
+	}
+
+	pause := backoff.Delay(failure.Failures, firstRetry, lastDrillRetry)
+	if !op.Started.IsZero() {
+		pause = max(pause, drillPauseFactor*failure.Finished.Sub(op.Started))
+	}
+	return failure.Finished.Add(pause)
+}
+
+// hasJudgedData reports whether a drill has failed because of what it has read, and not because of its circumstances.
+func hasJudgedData(failure model.BackupOutcome) bool {
+	return !failure.Findings.IsZero() || slices.Contains(failure.Reasons, model.ErrAmcheck)
 }
 
 // Cancel is [operations.Kind.Cancel] for backups, drills, dumps and deletions of backups. Their host stops the work

@@ -302,10 +302,12 @@ func (v view) nextTime(r model.ClusterRepository, kind model.OperationKind) (due
 		schedule = v.dumpSchedule
 	case kind == model.OpDrill && len(state.Backups) == 0:
 		return due, false
+	case kind == model.OpDrill && last.Error != "":
+		schedule = spec.VerifySchedule
 	case kind == model.OpDrill && len(state.Backups) == 1: // the first backup is proven at once
 		schedule = spec.VerifySchedule
 		last = model.BackupOutcome{Finished: last.Finished}
-	case kind == model.OpDrill: // repeating one that has failed would tell nothing new
+	case kind == model.OpDrill:
 		schedule = spec.VerifySchedule
 		last = model.BackupOutcome{Finished: cmp.Or(last.Finished, state.Backups[0].Finished)}
 	}

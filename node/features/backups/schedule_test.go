@@ -68,7 +68,14 @@ func TestDecide(t *testing.T) {
 	weekly := func(v *view) { v.cluster.Spec.Backup.VerifySchedule = "0 5 * * 0" }
 	drilled := func(v *view, schedule string) {
 		v.cluster.Spec.Backup.VerifySchedule = schedule
-		end(model.OpDrill, model.OpFailed, 1)
+		amcheck := model.Errorf(model.CodeInternal, "x").WithReasons(model.ErrAmcheck)
+		state = withOutcome(state, model.Operation{Kind: model.OpDrill, Phase: model.OpFailed, Error: amcheck}, backedUp)
+	}
+	unreachable := func(v *view, attempt time.Duration) {
+		weekly(v)
+		op := model.Operation{Kind: model.OpDrill, Phase: model.OpFailed, Error: model.Errorf(model.CodeInternal, "x")}
+		op.Started = backedUp.Add(-attempt)
+		state = withOutcome(state, op, backedUp)
 	}
 	dumped := func(v *view, schedule, failure string) {
 		v.dumpSchedule = schedule
@@ -101,6 +108,9 @@ func TestDecide(t *testing.T) {
 		"first drill":            {weekly, "drill on shop-1"},
 		"no drill is due":        {func(v *view) { drilled(v, "0 5 * * 0") }, ""},
 		"scheduled drill":        {func(v *view) { drilled(v, "10 1 * * *") }, "drill on shop-1"},
+		"drill without verdict":  {func(v *view) { unreachable(v, time.Second) }, "drill on shop-1"},
+		"pause after long drill": {func(v *view) { unreachable(v, time.Hour) }, ""},
+		"failed manual drill":    {func(*view) { end(model.OpDrill, model.OpFailed, 1) }, ""},
 		"first dump":             {func(v *view) { v.dumpSchedule = "30 0 * * *" }, "dump on shop-1"},
 		"no dump is due":         {func(v *view) { dumped(v, "30 0 * * *", "") }, ""},
 		"scheduled dump":         {func(v *view) { dumped(v, "10 1 * * *", "") }, "dump on shop-1"},
