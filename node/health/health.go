@@ -352,14 +352,14 @@ func (h *Check) checkPrimary(primary *model.Instance) {
 		h.adviseFailover(&p, primary)
 	case !live.Open && !h.Leadership.Serving:
 		h.explainFirstOpening(&p, primary)
+	case live.State != api.StateRunning && primary.Restart != live.Restarted:
+		p.Code = codePrimaryRestarting
+		p.Message = "primary " + primary.Name + " is restarting"
 	case !live.Open:
 		p.Code = codePrimaryClosed
 		p.Message = "primary " + primary.Name + " is not accepting connections"
 		p.Reason = "connections are allowed once the standbys in the sync rule confirm that they follow it"
 		p.WaitingFor = h.refs(rule.Standbys...)
-	case live.State != api.StateRunning && primary.Restart != live.Restarted:
-		p.Code = codePrimaryRestarting
-		p.Message = "primary " + primary.Name + " is restarting"
 	case live.State != api.StateRunning || live.Access.Unanswered:
 		h.explainUnresponsive(&p, primary)
 	case rule.Acks > len(streaming) || live.CommitWaitMs >= model.BlockedAfter.Milliseconds():
