@@ -5,6 +5,7 @@ import (
 	"crypto/subtle"
 	"encoding/hex"
 	"iter"
+	"time"
 
 	"github.com/pgctl/pgctl/model"
 )
@@ -34,7 +35,7 @@ func (s *State) HadToken(name string) bool {
 }
 
 // CreateToken adds a REST API token. Its name must be unique, because it identifies the caller in the audit
-// log.
+// log. It also deletes the tokens that have expired long ago.
 type CreateToken struct {
 	Token model.Token `json:"token"`
 }
@@ -63,6 +64,12 @@ func (c CreateToken) check() error {
 }
 
 func (c CreateToken) apply(t *tx) error {
+	for old := range rows[model.Token](t.txn, tokensTable, "id_prefix", "") {
+		if isForgotten(old, t.at) {
+			t.drop(tokensTable, old)
+		}
+	}
+
 	if find[model.Token](t, tokensTable, c.Token.Name) != nil {
 		return model.Errorf(model.CodeConflict, "token %s already exists", c.Token.Name).At("name").
 			WithHint("revoke it first, or choose another name")
@@ -75,6 +82,13 @@ func (c CreateToken) apply(t *tx) error {
 	next.Created = t.at
 	t.put(tokensTable, &next)
 	return nil
+}
+
+// isForgotten reports whether a token has been expired for as long as it was valid, or for model.ExpiryNotice. Until
+// then, the status and the audit log can name it.
+func isForgotten(token *model.Token, now time.Time) bool {
+	lifetime := token.Expires.Sub(token.Created)
+	return now.Sub(token.Expires) > min(lifetime, model.ExpiryNotice)
 }
 
 // RevokeToken deletes a token. Each daemon rejects the token as soon as the change reaches it.

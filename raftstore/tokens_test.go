@@ -3,7 +3,9 @@ package raftstore
 import (
 	"bytes"
 	"crypto/sha256"
+	"fmt"
 	"testing"
+	"time"
 
 	"github.com/pgctl/pgctl/model"
 )
@@ -63,5 +65,32 @@ func TestRestoreKeepsRevocations(t *testing.T) {
 	}
 	if _, ok := s.State().TokenOf(token("other").Hash); !ok {
 		t.Error("a restore removed a token")
+	}
+}
+
+// A pipeline that gets a token for each job, and revokes none, must not fill the store.
+func TestExpiredTokensAreDeleted(t *testing.T) {
+	m := newTestFSM(t)
+	brief := token("brief")
+	brief.Expires = testTime.Add(time.Hour)
+	yearly := token("yearly")
+	yearly.Expires = testTime.AddDate(1, 0, 0)
+	m.must(CreateToken{Token: brief}, CreateToken{Token: yearly})
+
+	for n, c := range []struct {
+		at   time.Time
+		of   model.Token
+		kept bool
+	}{
+		{brief.Expires.Add(time.Hour), brief, true},
+		{brief.Expires.Add(time.Hour + time.Second), brief, false},
+		{yearly.Expires.Add(model.ExpiryNotice), yearly, true},
+		{yearly.Expires.Add(model.ExpiryNotice + time.Second), yearly, false},
+	} {
+		m.at = c.at
+		m.must(CreateToken{Token: token(fmt.Sprint("job-", n))})
+		if _, kept := m.state().TokenOf(c.of.Hash); kept != c.kept {
+			t.Errorf("at %s, token %s is kept: %t", c.at, c.of.Name, kept)
+		}
 	}
 }
