@@ -158,8 +158,10 @@ func Load(path string) (Daemon, error) {
 	}
 
 	local := filepath.Join(filepath.Dir(path), localFile)
+	source := path
 	text, err = os.ReadFile(local)
 	if err == nil {
+		source += " with " + localFile
 		err = DecodeTOML(local, text, &cfg)
 	}
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -174,7 +176,7 @@ func Load(path string) (Daemon, error) {
 		cfg.Name, _, _ = strings.Cut(cfg.Name, ".")
 	}
 	if err := cfg.complete(); err != nil {
-		return Daemon{}, model.InFile(path, err)
+		return Daemon{}, model.InFile(source, err)
 	}
 	cfg.Path = path
 	return cfg, nil

@@ -182,9 +182,18 @@ func startUnit(ctx context.Context, unit string) error {
 		return err
 	}
 	if err := run(ctx, "systemctl", "restart", unit); err != nil {
-		return err
+		return withLastWords(ctx, unit, err)
 	}
 	return ignore(os.Remove(filepath.Join(staleDir, unit)), fs.ErrNotExist)
+}
+
+// withLastWords adds what the program of a unit has printed last, since systemctl only says that it has failed.
+func withLastWords(ctx context.Context, unit string, failure error) error {
+	out, err := exec.CommandContext(ctx, "journalctl", "--output=cat", "--lines=3", "_SYSTEMD_UNIT="+unit).Output()
+	if err != nil || len(out) == 0 {
+		return failure
+	}
+	return fmt.Errorf("%w\nits log ends with:\n%s", failure, bytes.TrimSpace(out))
 }
 
 // affectedUnits returns the units that need a restart after s.
