@@ -14,7 +14,6 @@ import (
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/node/service"
-	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/raftstore"
 )
 
@@ -101,7 +100,8 @@ func (v View) nextMove(all func(*raftstore.State) []rebalance.Cluster) (rebalanc
 	return rebalance.Move{}, false
 }
 
-// mayMove reports whether c may be switched over now without a request. A switchover can cost logical slots.
+// mayMove reports whether c may be switched over now without a request. A switchover interrupts the consumers of
+// logical slots. One that would lose a slot of which the store has no record yet is refused.
 func (v View) mayMove(c *model.Cluster) bool {
 	when := rebalanceWhen.Get(v.State.SettingValue)
 	m := v.State.Maintenance()
@@ -115,6 +115,5 @@ func (v View) mayMove(c *model.Cluster) bool {
 	busy := slices.ContainsFunc(v.State.Operations(c.Name), func(op model.Operation) bool {
 		return op.Active() || (op.Kind == model.OpSwitchover && recent(op.Finished))
 	})
-	decodes := config.LogicalDecodingEnabled(c.Spec.Parameters) || len(c.Status.Data.LogicalSlots) > 0
-	return l.Phase == model.Steady && !decodes && !recentlyPromoted && !busy
+	return l.Phase == model.Steady && len(c.Status.Data.LogicalSlots) == 0 && !recentlyPromoted && !busy
 }

@@ -276,6 +276,7 @@ func TestRebalance(t *testing.T) {
 		}
 	}
 	logical := func(s *model.ClusterSpec) { s.Parameters = map[string]string{"wal_level": "logical"} }
+	slot := raftstore.UpdateSlot{Cluster: "bank", Slot: model.LogicalSlot{Name: "feed", Slot: model.Slot{Database: "app"}}}
 	for name, c := range map[string]struct {
 		prepare func(*fleet)
 		want    string
@@ -285,7 +286,8 @@ func TestRebalance(t *testing.T) {
 		"no window":        {func(f *fleet) { f.set("rebalance_primaries", "window") }, ""},
 		"open window":      {window(-time.Hour), "shop"},
 		"closed window":    {window(time.Hour), ""},
-		"logical decoding": {func(f *fleet) { f.editSpec("bank", logical) }, "shop"},
+		"logical decoding": {func(f *fleet) { f.editSpec("bank", logical) }, "bank"},
+		"logical slot":     {func(f *fleet) { f.Commit(slot) }, "shop"},
 		"flapping host":    {func(f *fleet) { f.hosts["db2"] = ha.HostStatus{State: model.HostUp, UpFor: time.Minute} }, ""},
 	} {
 		f := newFleet(t)
