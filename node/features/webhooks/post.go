@@ -9,18 +9,43 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"net/url"
 	"strconv"
 	"syscall"
 	"time"
+
+	"golang.org/x/net/http/httpproxy"
 
 	"github.com/pgctl/pgctl/model"
 )
 
 var errNotAllowed = errors.New("a team may not reach that address; an admin can list it in the setting webhooks.allow")
 
-// post sends events in one request, to an address that permits accepts. It uses no proxy and follows no redirect, since
-// either would reach others. Its error is safe to show.
-func (c config) post(ctx context.Context, events []model.Event, permits func(netip.AddrPort) bool) error {
+// unrestricted returns a transport that reaches any address, through the proxy that the environment names, if any.
+func unrestricted() *http.Transport {
+	proxyFor := httpproxy.FromEnvironment().ProxyFunc()
+	transport := restrictedTo(func(netip.AddrPort) bool { return true })
+	transport.Proxy = func(r *http.Request) (*url.URL, error) { return proxyFor(r.URL) }
+	return transport
+}
+
+// restrictedTo returns a transport for the addresses that permits accepts. It uses no proxy, which would reach others.
+func restrictedTo(permits func(netip.AddrPort) bool) *http.Transport {
+	// Control sees the address of each connection, so a name cannot resolve to another after the check.
+	dialer := net.Dialer{Timeout: requestTimeout, Control: func(_, address string, _ syscall.RawConn) error {
+		if to, err := netip.ParseAddrPort(address); err != nil || !permits(to) {
+			return errNotAllowed
+		}
+		return nil
+	}}
+	return &http.Transport{
+		DialContext: dialer.DialContext, DisableKeepAlives: true, MaxResponseHeaderBytes: 64 << 10,
+		TLSHandshakeTimeout: requestTimeout, // it would outlive the request's context
+	}
+}
+
+// post sends events in one request, and follows no redirect. Its error is safe to show.
+func (c config) post(ctx context.Context, events []model.Event, transport *http.Transport) error {
 	body, err := encode(c.format, events)
 	if err != nil {
 		return err
@@ -42,18 +67,6 @@ func (c config) post(ctx context.Context, events []model.Event, permits func(net
 	if user := request.URL.User; user != nil {
 		password, _ := user.Password()
 		request.SetBasicAuth(user.Username(), password)
-	}
-
-	// Control sees the address of each connection, so a name cannot resolve to another after the check.
-	dialer := net.Dialer{Timeout: requestTimeout, Control: func(_, address string, _ syscall.RawConn) error {
-		if to, err := netip.ParseAddrPort(address); err != nil || !permits(to) {
-			return errNotAllowed
-		}
-		return nil
-	}}
-	transport := http.Transport{
-		DialContext: dialer.DialContext, DisableKeepAlives: true, MaxResponseHeaderBytes: 64 << 10,
-		TLSHandshakeTimeout: requestTimeout, // it would outlive ctx
 	}
 
 	response, err := transport.RoundTrip(request)

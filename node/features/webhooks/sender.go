@@ -3,7 +3,6 @@ package webhooks
 import (
 	"context"
 	"fmt"
-	"net/netip"
 	"slices"
 	"time"
 
@@ -144,13 +143,13 @@ func (s *sender) deliver(ctx context.Context, state *raftstore.State, c config, 
 	ctx, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
 	if s.owner == model.Installation { // only an admin can set it
-		return c.post(ctx, events, func(netip.AddrPort) bool { return true })
+		return c.post(ctx, events, unrestricted())
 	}
 	r, err := reachOf(state)
 	if err != nil {
 		return err
 	}
-	return c.post(ctx, events, r.permits)
+	return c.post(ctx, events, restrictedTo(r.permits))
 }
 
 // outcome returns the commands that record a request, which was made from the state with the given index.

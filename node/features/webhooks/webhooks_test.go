@@ -442,3 +442,24 @@ func TestDoctorCountsAPrometheusThatScrapesInsteadOfAWebhook(t *testing.T) {
 		apitest.Do(daemon, "GET", "/v1/metrics", "")
 	}
 }
+
+func TestOnlyTheInstallationUsesTheProxy(t *testing.T) {
+	requested := make(chan string, 100)
+	proxy := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { requested <- r.Host }))
+	defer proxy.Close()
+	t.Setenv("HTTP_PROXY", proxy.URL)
+	t.Setenv("NO_PROXY", "none.invalid")
+
+	f := newFixture(t)
+	f.lead(10*time.Millisecond, time.Minute)
+	f.do(200, "PUT", "/webhooks/acme", `{"format": "json", "url": "http://team.invalid/"}`)
+	f.do(200, "PUT", "/webhooks/"+string(model.Installation), `{"format": "json", "url": "http://admin.invalid/"}`)
+	f.warn("acme", "the disk is nearly full")
+	f.await("both webhooks have been tried", func() bool { return len(requested) > 0 && f.row("acme").Error != "" })
+
+	for len(requested) > 0 {
+		if host := <-requested; host != "admin.invalid" {
+			t.Errorf("the proxy got a request for %s", host)
+		}
+	}
+}
