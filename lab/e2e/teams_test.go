@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/pgctl/pgctl/api"
 )
 
@@ -66,6 +68,36 @@ func TestTeamsAndPreparedDatabases(t *testing.T) {
 	checkInfrastructureRoles(t)
 	checkDrop(t)
 	purgeCluster(t, "guild")
+}
+
+func TestFormerMemberLosesSessionsOnStandbys(t *testing.T) {
+	rareCase(t, "access")
+	setMembers := func(members string) {
+		const team = "apiVersion: acid.zalan.do/v1\nkind: PostgresTeam\nmetadata: {name: guests}\n" +
+			"spec: {additionalMembers: {acme: [%s]}}\n"
+		if out, err := runCLI(fmt.Sprintf(team, members), "access", "team", "apply", "-f", "-"); err != nil {
+			t.Fatalf("%v\n%s", err, out)
+		}
+	}
+	mustRun(t, "system", "setting", "set", "enable_teams_api", "true")
+	setMembers("ann, gus")
+	apply(t, manifest("guild", 2, `patroni: {pg_hba: ["host all ann,gus all trust", "host all all all scram-sha-256"]}`))
+	waitHealthy(t, "guild", 1)
+
+	sessions := map[string]*pgx.Conn{}
+	standby := parseURL(t, instanceDSN(t, "guild", standbysOf(t, "guild")[0].Host))
+	for _, person := range []string{"ann", "gus"} {
+		standby.User = url.User(person)
+		sessions[person] = openApplication(t, standby.String(), person, 1)
+	}
+
+	setMembers("ann")
+	eventually(t, "the session of gus ends", func() (bool, string) {
+		return sessions["gus"].Ping(t.Context()) != nil, "it is open"
+	})
+	if err := sessions["ann"].Ping(t.Context()); err != nil {
+		t.Errorf("the session of a member has ended: %v", err)
+	}
 }
 
 // checkInfrastructureRoles logs in as a role from each of the operator's three formats, and changes a password.

@@ -136,3 +136,15 @@ func (e *editor) terminate(ctx context.Context, name string) {
 	terminate := "select pg_terminate_backend(pid) from pg_stat_activity where usename = " + session.Literal(name)
 	e.exec(ctx, "role "+name, terminate)
 }
+
+// EndSessionsOfFormerMembers is the part of ApplyPeople that replication does not bring to a standby. It reports whether
+// the locks of all their roles have been replayed there; until then they can log in again. conn must be a superuser's.
+func EndSessionsOfFormerMembers(ctx context.Context, conn *pgx.Conn, p People) (locked bool, err error) {
+	const sql = `with former as (
+			select oid, rolcanlogin from pg_authid where shobj_description(oid, 'pg_authid') = $1 and rolname <> all ($2))
+		select not exists (select from former where rolcanlogin),
+			(select count(pg_terminate_backend(pid)) from pg_stat_activity join former on usesysid = former.oid)`
+	members := append([]string{}, sortedKeys(p.Members)...) // nil would be NULL
+	err = conn.QueryRow(ctx, sql, personComment, members).Scan(&locked, nil)
+	return locked, err
+}

@@ -31,8 +31,41 @@ type plan struct {
 // that cannot be read does not delay the removal of a member.
 func (d Deps) Reconcilers() []instance.BackgroundReconciler {
 	return []instance.BackgroundReconciler{
-		d.reconciler("team-members", planPeople), d.reconciler("infrastructure-roles", d.planInfrastructure),
+		d.reconciler("team-members", planPeople),
+		d.reconciler("infrastructure-roles", d.planInfrastructure),
+		{
+			Name: "former-members", Interval: time.Second, Timeout: time.Minute, Inputs: d.membership,
+			New: func(self model.Instance, pg *control.Handle) instance.Reconciler {
+				return standbySessions{Deps: d, self: self, pg: pg}
+			},
+		},
 	}
+}
+
+// standbySessions ends the sessions that former members have on a standby.
+type standbySessions struct {
+	Deps
+	self model.Instance
+	pg   *control.Handle
+}
+
+// Reconcile leaves a standby cluster alone, whose roles are those of its source.
+func (s standbySessions) Reconcile(ctx context.Context, task node.Task) error {
+	state := s.Store.State()
+	cluster, exists := state.Cluster(s.self.Cluster)
+	if !exists || cluster.Deleted != nil || task.View.Postgres.Primary || task.View.Leadership.Phase != model.Steady {
+		return nil
+	}
+
+	people, _ := desiredPeople(state, &cluster) // the primary reports what it skips
+	_, err := s.pg.Alter(ctx, "postgres", func(conn *pgx.Conn) ([]string, error) {
+		locked, err := roles.EndSessionsOfFormerMembers(ctx, conn, people)
+		if err == nil && !locked {
+			return nil, instance.ErrUnsettled
+		}
+		return nil, err
+	})
+	return err
 }
 
 func planPeople(_ context.Context, state *raftstore.State, cluster *model.Cluster) plan {
@@ -70,10 +103,14 @@ func (d Deps) reconciler(name string, makePlan planFunc) instance.BackgroundReco
 }
 
 // inputs changes with everything that a plan depends on, apart from the cluster.
-func (d Deps) inputs(string) uint64 {
+func (d Deps) inputs(cluster string) uint64 {
+	return max(d.membership(cluster), d.Store.State().Changed(raftstore.SecretsTopic))
+}
+
+// membership changes with everything that decides who is a member of a team.
+func (d Deps) membership(string) uint64 {
 	state := d.Store.State()
-	return max(state.Changed(raftstore.TeamsTopic), state.Changed(raftstore.SettingsTopic),
-		state.Changed(raftstore.SecretsTopic))
+	return max(state.Changed(raftstore.TeamsTopic), state.Changed(raftstore.SettingsTopic))
 }
 
 // reconciler applies plans to an open primary.
