@@ -59,7 +59,14 @@ func TestSetAsideTwoCopies(t *testing.T) {
 		SegmentSize: segment, Archived: 3 * segment,
 	}
 	known := model.Series{Backups: []model.BaseBackup{shared.BaseBackup}}
-	must(s.open().check(Check{Series: known, History: writer.History, SegmentSize: segment, Writer: &writer}, nil))
+	request := Check{Series: known, History: writer.History, SegmentSize: segment, Writer: &writer}
+	found := must(s.open().check(request, nil))
+	if err := s.open().checkUncontested(); found.Foreign == nil || err != nil {
+		t.Fatalf("a deposed primary, whose finding %+v the store refuses, must not stop the expiry: %v", found.Foreign, err)
+	}
+
+	request.Series.Foreign = found.Foreign
+	must(s.open().check(request, nil))
 	if err := expire(); !errors.Is(err, model.ErrSecondWriter) {
 		t.Fatalf("the retention of a copy: %v", err)
 	}

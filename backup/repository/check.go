@@ -146,10 +146,17 @@ func (s *seriesCheck) findForeign(series *model.Series) (err error) {
 		return err
 	}
 
-	if !series.Foreign.Equal(known) {
-		_ = s.repository.markContested(series.Foreign != nil) // a full repository must not hide the finding
-	}
 	s.Series.Backups = series.Foreign.Without(s.Series.Backups)
+
+	// A primary that has been replaced without knowing it takes its successor for a second writer. The store accepts no
+	// finding from that one, so the mark follows only what the store has.
+	switch {
+	case known == nil:
+	case series.Foreign == nil:
+		return s.repository.markContested(false)
+	default:
+		_ = s.repository.markContested(true) // a full repository must not hide the finding
+	}
 	return nil
 }
 
