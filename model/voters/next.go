@@ -21,7 +21,7 @@ type View struct {
 	Hosts   []Host
 	Members []Member
 	// Timeout is how long a server must be silent to be replaced, and how long a host must be reachable to
-	// become a server. The latter is cut to a tenth while there are fewer than three voters.
+	// become a server. The latter is cut to a tenth while there is one voter, and waived while there are two.
 	Timeout time.Duration
 	// Size is the requested number of servers: 3, 5 or 7. Zero selects the number as Choose does.
 	Size int
@@ -120,8 +120,11 @@ func (v View) isVoter(name string) bool {
 // desiredVoters returns the hosts that should be servers. A current voter is displaced only by a better host.
 func (v View) desiredVoters() []string {
 	minUptime := v.Timeout
-	if voting, _ := v.countVoters(); voting < 3 {
-		minUptime /= 10 // one more failure could be fatal, so add servers sooner
+	switch voting, _ := v.countVoters(); voting {
+	case 1:
+		minUptime /= 10 // one failure could be fatal, so add servers sooner
+	case 2:
+		minUptime = 0 // both are needed, so even a third that fails again does no harm
 	}
 
 	var eligible, fallback []Host // fallback: voters that stay only for lack of a replacement

@@ -19,7 +19,7 @@ const timeout = 5 * time.Minute
 //
 //	?  joining          *   voter          **  Raft leader
 //	~  briefly silent   ~~  timed out      ^   up for one minute
-//	=  drained          %   Raft data lost
+//	=  drained          %   Raft data lost  '   up for one second
 //	!  policy Always    -   policy Never
 func parseView(text string) voters.View {
 	v := voters.View{Timeout: timeout}
@@ -44,6 +44,9 @@ func parseView(text string) voters.View {
 		}
 		if has("^") {
 			h.Alive = time.Minute
+		}
+		if has("'") {
+			h.Alive = time.Second
 		}
 		v.Hosts = append(v.Hosts, h)
 		if has("*") || has("?") {
@@ -79,6 +82,8 @@ func TestNext(t *testing.T) {
 		{"a1** a2", "", ""},
 		{"a1** a2 a3", "add a2", ""},
 		{"a1** a2^ a3^", "add a2", ""},
+		{"a1** a2' a3'", "", ""},
+		{"a1** a2* a3'", "add a3", ""},
 		{"a1** a2* a3*%", "remove a3", "lost"},
 		{"a1** b1* c1* d1 e1", "add d1", ""},
 		{"a1** b1* c1* a2*~~ b2*~~", "remove a2", ""},

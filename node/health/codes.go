@@ -68,6 +68,8 @@ var (
 		"No majority of the Raft servers is reachable, so nothing can fail over.")
 	codeServerUnreachable = problems.Declare("raft-server-unreachable",
 		"A Raft server takes no part in decisions, so fewer hosts may be lost.")
+	codeServerMissing = problems.Declare("raft-server-missing",
+		"There are two Raft servers, and the host that could be the third has not joined them.")
 	codeHostUnreachable = problems.Declare("host-unreachable",
 		"A host that is not a Raft server sends no heartbeats.")
 	codeHostUnapproved = problems.Declare("host-unapproved",

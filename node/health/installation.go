@@ -9,6 +9,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/voters"
 	"github.com/pgctl/pgctl/node/ha"
 )
 
@@ -66,7 +67,7 @@ func InstallationStatus(v Installation) api.InstallationStatus {
 // AffectsFailover reports whether a problem of the installation keeps all clusters from failing over, now or after the
 // loss of another host.
 func AffectsFailover(p api.Problem) bool {
-	return p.Code == codeQuorumLost || p.Code == codeServerUnreachable
+	return p.Code == codeQuorumLost || p.Code == codeServerUnreachable || p.Code == codeServerMissing
 }
 
 func (v *Installation) checkRaft() (found []api.Problem) {
@@ -97,7 +98,21 @@ func (v *Installation) checkRaft() (found []api.Problem) {
 	for _, host := range missing {
 		found = append(found, serverProblem(host, left, servers))
 	}
+	if servers == 2 && slices.ContainsFunc(v.Hosts, couldJoin) {
+		found = append(found, api.Problem{
+			Code:    codeServerMissing,
+			Level:   api.LevelDegraded,
+			Message: "the Raft group lacks its third server",
+			Reason:  "until a host has joined the other two, the loss of either would stop all failovers",
+			Hint:    "pgctl adds one within seconds; if it does not, see pgctl system raft list",
+		})
+	}
 	return found
+}
+
+// couldJoin reports whether a host is no server, but may become one.
+func couldJoin(h Host) bool {
+	return !h.Server && !h.Drained && voters.Policy(h.MayServe) != voters.Never
 }
 
 func quorumProblem(reason string) api.Problem {

@@ -112,6 +112,11 @@ func TestInstallationStatus(t *testing.T) {
 			v.Hosts[1].Status = silent
 			v.Hosts[2].Status = silent
 		}, api.LevelDegraded, "quorum-lost", "1 of 3"},
+		"replaced server": {
+			func(v *health.Installation) { v.Hosts[2].Server = false },
+			api.LevelDegraded, "raft-server-missing", "the loss of either",
+		},
+		"only two hosts": {func(v *health.Installation) { v.Hosts = v.Hosts[:2] }, api.LevelHealthy, "", ""},
 		"no leader": {
 			func(v *health.Installation) { v.Leaderless = time.Minute }, api.LevelDegraded, "quorum-lost", "1m0s",
 		},

@@ -3299,7 +3299,7 @@ components:
         seconds: {type: number, description: that it took to succeed}
         error: {type: string}
         failures: {type: integer, description: in a row}
-        retry: {type: string, format: date-time, description: 'when a backup or dump is due again, whatever its schedule says'}
+        retry: {type: string, format: date-time, description: 'when the work is due again, whatever its schedule says'}
         regular: {type: string, format: date-time, description: '`regular` is set for an extra backup, to `finished` of the last other one. The schedule then counts from there.'}
         reasons: {type: array, items: {type: string, enum: [permanent, no_space, filled_disk, damaged, amcheck, no_quorum, pending, open_choice, wrong_repository, second_writer, encryption_key, no_secrets, access_denied, postgres]}, description: '`reasons` are those of the error.'}
         findings: {$ref: '#/components/schemas/RestoreFindings', description: '`findings` is what a drill that has failed has found wrong in the repository.'}

@@ -446,7 +446,7 @@ func (in *installer) applyAllSteps(ctx context.Context) error {
 	return nil
 }
 
-// revokeReplaced revokes all certificates of the replaced host except the new machine's.
+// revokeReplaced revokes all certificates of the replaced host except the new machine's, and waits for the Raft group.
 func (in *installer) revokeReplaced(ctx context.Context) error {
 	i := slices.IndexFunc(in.targets, func(t *target) bool { return t.entry.Name == in.opts.Replaced })
 	if i < 0 {
@@ -463,7 +463,24 @@ func (in *installer) revokeReplaced(ctx context.Context) error {
 	if out.Changed {
 		in.Changed()
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return in.awaitServers(ctx)
+}
+
+// awaitServers waits until the Raft group has made up for the replaced host. Whoever replaces the next one sooner would
+// lose the quorum for good.
+func (in *installer) awaitServers(ctx context.Context) error {
+	return in.recoveryWaiter().Until(ctx, "", 0, func(ctx context.Context) (bool, string, error) {
+		now, err := in.api.Statuses(ctx, client.ReadOptions{})
+		for _, p := range now.Raft {
+			if p.Host == "" || p.Host == in.opts.Replaced {
+				return false, p.Message, err
+			}
+		}
+		return err == nil, "", err
+	})
 }
 
 // enableRenewal calls EnableCertificateRenewal, and only warns if the CA may not sign intermediates.
