@@ -53,7 +53,9 @@ type standbySessions struct {
 func (s standbySessions) Reconcile(ctx context.Context, task node.Task) error {
 	state := s.Store.State()
 	cluster, exists := state.Cluster(s.self.Cluster)
-	if !exists || cluster.Deleted != nil || task.View.Postgres.Primary || task.View.Leadership.Phase != model.Steady {
+	v := &task.View
+	isOpenStandby := v.Postgres.Open && !v.Postgres.Primary && v.Leadership.Primary != v.Self.Incarnation
+	if !exists || cluster.Deleted != nil || !isOpenStandby || v.Leadership.Phase != model.Steady {
 		return nil
 	}
 
