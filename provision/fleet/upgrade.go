@@ -99,6 +99,10 @@ func Upgrade(ctx context.Context, opts UpgradeOptions) error {
 		return err
 	}
 	if err := f.rollOut(ctx, plan); err != nil {
+		if opts.Rollback && ctx.Err() == nil {
+			f.Progress("the previous version halts if the store uses a feature of the newer one; " +
+				"in that case, return to that with pgctl system upgrade")
+		}
 		return err
 	}
 	if opts.Postgres {
