@@ -20,6 +20,9 @@ linters:
         linters: [funlen, gosec]
       - path: ^(lab|node/ha/sim)/ # test tools
         linters: [gosec]
+      # The stable formats have X25519 keys, and a hybrid recipient is too long to name a key.
+      - text: 'SA1019: filippo\.io/age\.(GenerateX25519Identity|ParseX25519Recipient|ParseRecipients) '
+        linters: [staticcheck]
       # forbidigo applies to the code that runs in the daemon and can meet a tenant's input.
       - path-except: ^(node|monitor|pamoauth|postgres|system/(process|systemd))
         linters: [forbidigo]

@@ -195,6 +195,7 @@ func (b Block) Page() (page []byte, err error) {
 
 // expandLZ4 decompresses an LZ4 block. Package s2 does that only by way of its own format.
 func expandLZ4(block []byte) ([]byte, error) {
+	//nolint:staticcheck // deprecated with its package, but it spares a module for LZ4
 	converted, size, err := new(s2.LZ4Converter).ConvertBlock(make([]byte, 0, 4*pgdata.PageSize), block)
 	if err != nil || size > pgdata.PageSize {
 		return nil, err
