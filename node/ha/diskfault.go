@@ -13,8 +13,8 @@ const DiskStallTimeout = ConfirmedHangTimeout
 // diskFaultLife is how long a host may send heartbeats without repeating a fault before it counts as repaired.
 const diskFaultLife = 3 * CheckInterval
 
-// stallMemory is how long a stall counts as recent after its last report. Disks that have stalled together do not resume
-// at the same instant.
+// stallMemory is how long a stall counts as recent after its last report. Disks that have stalled together do not
+// resume at the same instant.
 const stallMemory = CheckInterval + ConfirmedHangTimeout
 
 // diskEvidence is what a host last said about its disks.
@@ -59,8 +59,8 @@ func (m *Member) diskFault() model.DiskFault {
 	return m.HostStatus.DiskFaults.Of("")
 }
 
-// allDisksStall reports whether there are several members, and the disk of each has recently stalled, as when they share
-// their storage. No standby would do better than the primary.
+// allDisksStall reports whether there are several members, and the disk of each has recently stalled, as when they
+// share their storage. No standby would do better than the primary.
 func allDisksStall(v *View) bool {
 	for i := range v.Members {
 		if m := &v.Members[i]; m.HostStatus.RecentStalls.Of(m.Instance).State == "" {

@@ -137,8 +137,9 @@ func (e *editor) terminate(ctx context.Context, name string) {
 	e.exec(ctx, "role "+name, terminate)
 }
 
-// EndSessionsOfFormerMembers is the part of ApplyPeople that replication does not bring to a standby. It reports whether
-// the locks of all their roles have been replayed there; until then they can log in again. conn must be a superuser's.
+// EndSessionsOfFormerMembers is the part of ApplyPeople that replication does not bring to a standby. It reports
+// whether the locks of all their roles have been replayed there; until then they can log in again. conn must be a
+// superuser's.
 func EndSessionsOfFormerMembers(ctx context.Context, conn *pgx.Conn, p People) (locked bool, err error) {
 	const sql = `with former as (
 			select oid, rolcanlogin from pg_authid where shobj_description(oid, 'pg_authid') = $1 and rolname <> all ($2))
