@@ -86,6 +86,7 @@ func TestFormerMemberLosesSessionsOnStandbys(t *testing.T) {
 
 	sessions := map[string]*pgx.Conn{}
 	standby := parseURL(t, instanceDSN(t, "guild", standbysOf(t, "guild")[0].Host))
+	standby.RawQuery = "" // trust has no channel binding
 	for _, person := range []string{"ann", "gus"} {
 		standby.User = url.User(person)
 		sessions[person] = openApplication(t, standby.String(), person, 1)
