@@ -289,10 +289,11 @@ func removeLab(ctx context.Context, name string) error {
 func labName(fallback string) string { return cmp.Or(os.Getenv("PGCTL_LAB_NAME"), fallback) }
 
 // build builds a static binary from a main package of this module and returns its path.
-func build(t *testing.T, command string) string {
+func build(t *testing.T, command string, flags ...string) string {
 	t.Helper()
 	binary := filepath.Join(t.TempDir(), filepath.Base(command))
-	c := exec.CommandContext(t.Context(), "go", "build", "-o", binary, "github.com/pgctl/pgctl/"+command)
+	args := slices.Concat([]string{"build", "-o", binary}, flags, []string{"github.com/pgctl/pgctl/" + command})
+	c := exec.CommandContext(t.Context(), "go", args...)
 	c.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := c.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)

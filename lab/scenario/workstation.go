@@ -141,11 +141,17 @@ func (w workstation) runConfirming(ctx context.Context, args ...string) (string,
 	return w.runWithInput(ctx, terminal, args...)
 }
 
-func (w workstation) runWithInput(ctx context.Context, stdin io.Reader, args ...string) (string, error) {
-	var stdout, stderr bytes.Buffer
+// command returns a command with the admin's environment.
+func (w workstation) command(ctx context.Context, args ...string) *exec.Cmd {
 	c := w.lab.ClientCommand(ctx, args...)
 	c.Env = append(os.Environ(), "HOME="+w.file(""), "PATH="+w.file("bin")+":"+os.Getenv("PATH"),
 		"XDG_CONFIG_HOME=", "PGCTL_CONFIG="+w.config(), "PGCTL_PASSPHRASE_FILE="+w.file("phrase"))
+	return c
+}
+
+func (w workstation) runWithInput(ctx context.Context, stdin io.Reader, args ...string) (string, error) {
+	var stdout, stderr bytes.Buffer
+	c := w.command(ctx, args...)
 	c.Stdin = stdin
 	c.Stdout = &stdout
 	c.Stderr = &stderr
