@@ -20,6 +20,7 @@ import (
 type Config struct {
 	// DSN lists all instances with target_session_attrs=primary, so that the driver finds the primary.
 	DSN         string
+	Table       string        // as it is written in SQL; default pgctl_writer
 	Connections int           // concurrent connections; default 1
 	Interval    time.Duration // delay between rows on each connection
 
@@ -41,7 +42,7 @@ type Config struct {
 }
 
 const (
-	table          = "pgctl_writer"
+	defaultTable   = "pgctl_writer"
 	connectTimeout = 2 * time.Second
 	writeTimeout   = 5 * time.Second
 	retryInterval  = 50 * time.Millisecond // faster retries would take CPU from the failover being measured
@@ -85,6 +86,9 @@ type Writer struct {
 // Start creates the table, retrying until ctx is done, and starts writing. If ctx ends first, it returns the error of
 // the last attempt.
 func Start(ctx context.Context, config Config) (*Writer, error) {
+	if config.Table == "" {
+		config.Table = defaultTable
+	}
 	if config.ConnectTimeout == 0 {
 		config.ConnectTimeout = connectTimeout
 	}
@@ -110,12 +114,12 @@ func (w *Writer) prepare(ctx context.Context) error {
 	for {
 		err := w.withConn(ctx, func(conn *pgx.Conn) error {
 			_, err := conn.Exec(ctx,
-				"CREATE TABLE IF NOT EXISTS "+table+" (id bigint PRIMARY KEY, at timestamptz DEFAULT now())")
+				"CREATE TABLE IF NOT EXISTS "+w.config.Table+" (id bigint PRIMARY KEY, at timestamptz DEFAULT now())")
 			if err != nil {
 				return err
 			}
 			var first int64
-			if err := conn.QueryRow(ctx, "SELECT coalesce(max(id), 0) FROM "+table).Scan(&first); err != nil {
+			if err := conn.QueryRow(ctx, "SELECT coalesce(max(id), 0) FROM "+w.config.Table).Scan(&first); err != nil {
 				return err
 			}
 			w.nextID.Store(first)
@@ -216,7 +220,8 @@ func (w *Writer) write(ctx context.Context, conn *pgx.Conn, warned *bool) error 
 		// Ignore cancellation so that Stop does not cause unknown outcomes.
 		limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), w.config.WriteTimeout)
 		a := ack{id: id, sent: monotonic(), instance: conn.PgConn().Conn().RemoteAddr().String()}
-		const insert = "INSERT INTO " + table + " (id) VALUES ($1) RETURNING current_setting('cluster_name'), " + timelineSQL
+		insert := "INSERT INTO " + w.config.Table + " (id) VALUES ($1) " +
+			"RETURNING current_setting('cluster_name'), " + timelineSQL
 		var name string
 		err := conn.QueryRow(limited, insert, id).Scan(&name, &a.timeline)
 		cancel()
@@ -324,7 +329,7 @@ func (w *Writer) MissingAt(ctx context.Context, dsn string) ([]int64, error) {
 	expected := w.Acknowledged() // a running writer adds rows that the query cannot see
 	present := map[int64]bool{}
 	err := other.withConn(ctx, func(conn *pgx.Conn) error {
-		rows, err := conn.Query(ctx, "SELECT id FROM "+table)
+		rows, err := conn.Query(ctx, "SELECT id FROM "+w.config.Table)
 		if err != nil {
 			return err
 		}

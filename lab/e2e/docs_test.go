@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"github.com/creack/pty"
-	"sigs.k8s.io/yaml"
 
 	"github.com/pgctl/pgctl/lab/drivers"
 	"github.com/pgctl/pgctl/lab/harness"
@@ -132,28 +131,12 @@ func (r pageRun) write(step *transcript.Step) {
 	path := filepath.Join(r.dir, step.Text)
 	text := []byte(r.resolve(strings.Join(step.Body, "\n")) + "\n")
 	if step.Kind == transcript.Merge {
-		var document, patch any
 		old, err := os.ReadFile(path)
 		r.must(err)
-		r.must(yaml.Unmarshal(old, &document))
-		r.must(yaml.Unmarshal(text, &patch))
-		text, err = yaml.Marshal(mergeMappings(document, patch))
+		text, err = harness.PatchYAML(old, text)
 		r.must(err)
 	}
 	r.must(os.WriteFile(path, text, 0o644))
-}
-
-// mergeMappings returns patch, with the keys that only document has.
-func mergeMappings(document, patch any) any {
-	into, isMapping := document.(map[string]any)
-	from, hasKeys := patch.(map[string]any)
-	if !isMapping || !hasKeys {
-		return patch
-	}
-	for key, value := range from {
-		into[key] = mergeMappings(into[key], value)
-	}
-	return into
 }
 
 // resolve gives text of the page the identifiers and the playground of this run.

@@ -80,7 +80,7 @@ func archiveOutage(ctx context.Context, r *run) error {
 	return r.verifyRecovery(ctx, host, backup)
 }
 
-// awaitBackup returns the ID of the cluster's first base backup.
+// awaitBackup returns the ID of the cluster's newest base backup.
 func (r *run) awaitBackup(ctx context.Context) (id string, err error) {
 	err = r.poll(ctx, "the first backup", func(ctx context.Context) error {
 		out, err := r.api.Backups(ctx, r.cluster, client.ReadOptions{})
@@ -90,7 +90,7 @@ func (r *run) awaitBackup(ctx context.Context) (id string, err error) {
 		if len(out.Backups) == 0 {
 			return errors.New("there is none")
 		}
-		id = out.Backups[0].ID
+		id = out.Backups[len(out.Backups)-1].ID
 		return nil
 	})
 	return id, err

@@ -44,6 +44,7 @@ type Env struct {
 	cluster string // name of the cluster under test, if any
 	spoiled bool   // the next scenario needs another cluster
 	clusterSpec
+	permanent bool // all scenarios use the cluster as it is
 
 	serverAPIs map[string]*client.Client // by host name; each asks only that server
 	recorder   recorder
@@ -59,6 +60,7 @@ type clusterSpec struct {
 	durability string // spec.pgctl.durability in YAML flow style
 	extra      string // further lines of the spec, indented by two spaces
 	extraPgctl string // further lines of spec.pgctl, indented by four spaces
+	text       string // the whole manifest, of a cluster that has been adopted
 }
 
 // placement selects the hosts that run the instances.
@@ -131,14 +133,17 @@ func dialAPI(lab *hosts.Lab) dialFunc {
 
 // Close closes the API connections and the webhook's receiver. The lab keeps running.
 func (env *Env) Close() {
-	env.api.Close()
-	for _, c := range env.serverAPIs {
-		c.Close()
-	}
-
+	env.closeIdleConnections()
 	if env.receiver != nil {
 		_ = env.receiver.Close()
 		env.receiving.Wait()
+	}
+}
+
+func (env *Env) closeIdleConnections() {
+	env.api.Close()
+	for _, c := range env.serverAPIs {
+		c.Close()
 	}
 }
 
@@ -295,6 +300,10 @@ spec:
 `
 
 func (env *Env) manifest() string {
+	if env.text != "" {
+		return env.text
+	}
+
 	text := fmt.Sprintf(manifestTemplate, env.cluster, env.size, user, database, user) + env.extra
 	if env.settings != "" {
 		text += "  postgresql:\n    parameters: " + env.settings + "\n"

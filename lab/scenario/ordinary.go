@@ -49,10 +49,19 @@ func changeSchema(ctx context.Context, r *run) error {
 
 // changeManifest changes a parameter that needs a restart, removes a standby, and returns to the first manifest.
 func changeManifest(ctx context.Context, r *run) error {
-	const three = "  numberOfInstances: 3\n"
-	const parameter = "  postgresql: {parameters: {max_files_per_process: 900}}\n"
-	for _, edited := range []string{three + parameter, "  numberOfInstances: 2\n" + parameter, three + parameter, three} {
-		if err := errors.Join(r.applyEdited(ctx, three, edited), r.waitUntilSettled(ctx)); err != nil {
+	const (
+		restart = "spec: {postgresql: {parameters: {max_files_per_process: 900}}}"
+		scaleIn = "spec: {postgresql: {parameters: {max_files_per_process: 900}}, numberOfInstances: 2}"
+	)
+	for _, patch := range []string{restart, scaleIn, restart, "{}"} {
+		edited, err := harness.PatchYAML([]byte(r.manifest()), []byte(patch))
+		if err != nil {
+			return err
+		}
+		if _, err := r.api.Apply(ctx, "lab", edited, false); err != nil {
+			return err
+		}
+		if err := r.waitUntilSettled(ctx); err != nil {
 			return err
 		}
 	}

@@ -95,6 +95,13 @@ func startPatroniHosts(t *testing.T, name string, count int) *patroniLab {
 func newPatroniLab(t *testing.T, layout patroniLayout) *patroniLab {
 	t.Helper()
 	p := startPatroniHosts(t, "pgctl-adopt", 4)
+	p.startCluster(layout)
+	return p
+}
+
+// startCluster starts etcd, Patroni and HAProxy, and takes a backup with pgBackRest.
+func (p *patroniLab) startCluster(layout patroniLayout) {
+	p.Helper()
 	p.layout = layout
 	env := map[string]string{"LAYOUT": string(layout)}
 	if layout == agedLayout {
@@ -117,8 +124,7 @@ func newPatroniLab(t *testing.T, layout patroniLayout) *patroniLab {
 	p.dba(primary, "create-app")
 	p.dba(primary, "pgbackrest", "stanza-create")
 	p.dba(primary, "pgbackrest", "backup", "--type=full")
-	t.Log(p.dba(primary, "patronictl", "version"))
-	return p
+	p.Log(p.dba(primary, "patronictl", "version"))
 }
 
 func (p *patroniLab) must(err error) {

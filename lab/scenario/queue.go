@@ -120,3 +120,8 @@ func (q *Queue) rank(s Scenario, current setup) int {
 	}
 	return 4
 }
+
+// reusesCluster reports whether s can run on a used cluster with the defaults, and leaves that fit for another.
+func (s Scenario) reusesCluster() bool {
+	return s.setup() == (Scenario{}).setup() && !s.fresh && !s.spoils
+}

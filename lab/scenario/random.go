@@ -15,8 +15,8 @@ import (
 // duration. A single writer runs throughout, and crash counts carry over between faults.
 func RandomSequence(seed uint64, duration time.Duration) Scenario {
 	candidates := slices.DeleteFunc(All(), func(s Scenario) bool {
-		return s.setup() != (Scenario{}).setup() || s.fresh || s.spoils || s.noQuorum ||
-			s.prepare != nil || s.proxy != nil || s.route != (api.DSNRequest{})
+		ownClients := s.proxy != nil || s.route != (api.DSNRequest{})
+		return !s.reusesCluster() || s.noQuorum || s.prepare != nil || ownClients
 	})
 	// A second crash within ten minutes is restarted in place, so this covers both paths.
 	candidates = append(candidates, Scenario{Name: "postmaster SIGKILL, possibly repeated", fault: killPostmaster})

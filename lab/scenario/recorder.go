@@ -149,11 +149,20 @@ func (r *run) commitAsNewClient(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 
-	var unreplicated error
 	config := r.application.Copy()
 	if r.applicationRoute() == viaHostList { // a dead host must not delay the next
 		config.DialFunc = dialWithin(r.Lab, connectTimeout)
 	}
+	if r.paused.Load() {
+		return commit(ctx, config, "")
+	}
+	return commit(ctx, config, "insert into new_clients default values")
+}
+
+// commit logs in and runs a statement, unless that is empty. It fails if the commit did not wait for the standbys. It
+// changes config.
+func commit(ctx context.Context, config *pgx.ConnConfig, statement string) error {
+	var unreplicated error
 	config.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) {
 		if strings.Contains(n.Message, "wait for synchronous replication") {
 			unreplicated = errors.New(n.Message)
@@ -165,10 +174,10 @@ func (r *run) commitAsNewClient(ctx context.Context) error {
 	}
 	defer func() { _ = conn.Close(ctx) }()
 
-	if r.paused.Load() {
+	if statement == "" {
 		return nil
 	}
-	_, err = conn.Exec(ctx, "insert into new_clients default values")
+	_, err = conn.Exec(ctx, statement)
 	return errors.Join(err, unreplicated)
 }
 

@@ -169,7 +169,7 @@ func (r *run) setUp(ctx context.Context, s Scenario) error {
 		return err
 	}
 	wanted := s.setup().cluster
-	if s.fresh || r.spoiled || r.clusterSpec != wanted {
+	if !r.permanent && (s.fresh || r.spoiled || r.clusterSpec != wanted) {
 		if err := r.createCluster(ctx, wanted); err != nil {
 			return err
 		}

@@ -15,7 +15,12 @@ import (
 const pgBinDir = "/usr/lib/postgresql/15/bin/" // on lab hosts
 
 // osUser returns the name of the user that the cluster runs as.
-func (r *run) osUser() string { return r.before.detail.Cluster.Status.OSUser.Name() }
+func (r *run) osUser() string {
+	if own := r.before.detail.Cluster.Status.OSUser; own != 0 {
+		return own.Name()
+	}
+	return "postgres"
+}
 
 // psql returns a command line that runs each statement in its own transaction, as superuser on the local
 // instance.
