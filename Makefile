@@ -34,11 +34,11 @@ demo: ## start three hosts on this machine, kill the primary, drop a table, and 
 	bin/pgctl dev demo
 
 .PHONY: check
-check: ## run the linters, and the tests that need no server, with the race detector
-	@scripts/check
+check: ## run the linters, and the tests that need no server, with the race detector: RUN= runs only those tests
+	@scripts/check $(if $(filter test,$(MAKECMDGOALS)),race,check) $(SELECT)
 
 .PHONY: test
-test: ## run the main path of every feature on real servers; AREA=backup runs all of an area, AREA=help lists them
+test: ## run the unit tests, and each feature on real servers; AREA=backup runs all of an area, AREA=help lists them
 	@scripts/test $(if $(AREA),area,main) $(SELECT)
 
 .PHONY: test-all
@@ -72,6 +72,10 @@ facts: ## test the PostgreSQL behavior that the protocol relies on; prints a tab
 .PHONY: lint
 lint: ## run the static checks
 	@nice scripts/lint
+
+.PHONY: lint-workflows
+lint-workflows: ## check .github/workflows; actionlint does not build with the modules of the other tools
+	@CGO_ENABLED=0 $(GO) run github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
 
 .PHONY: openapi
 openapi: ## regenerate node/server/openapi.yaml from the routes and their types

@@ -51,7 +51,7 @@ func (id ID) String() string { return id.Package + " " + id.Name }
 type Test struct {
 	ID
 	Area       string // a section of scripts/areas; empty if only make test-all runs the test
-	MainPath   bool   // make test runs it
+	MainPath   bool   // make test runs it with real servers
 	Concurrent bool   // its package imports sync or a package like it
 	Scenario   string // the name of the scenario, if it is one
 }

@@ -16,8 +16,9 @@ type Scope string
 
 // The scopes, from small to large.
 const (
+	ScopeRace  Scope = "race"  // the part of ScopeCheck that ScopeMain lacks: the race detector and the simulator
 	ScopeCheck Scope = "check" // what needs no server, partly with the race detector
-	ScopeMain  Scope = "main"  // the main path of every feature
+	ScopeMain  Scope = "main"  // the unit tests, and the main path of every feature
 	ScopeArea  Scope = "area"  // all tests of some areas, with only their dependencies installed
 	ScopeAll   Scope = "all"
 )
@@ -27,13 +28,18 @@ const TestsEnv = "PGCTL_E2E_TESTS"
 
 func (s Scope) includes(test Test) bool {
 	switch s {
+	case ScopeRace:
+		return ScopeCheck.includes(test) && s.stageOf(test) != stageUnit
 	case ScopeCheck:
 		return test.Package != e2ePackage && test.Scenario == ""
 	case ScopeMain:
-		return test.MainPath
+		return test.MainPath || s.stageOf(test) == stageUnit
 	}
 	return true
 }
+
+// isShort reports whether the scope skips all that needs a server.
+func (s Scope) isShort() bool { return s == ScopeRace || s == ScopeCheck }
 
 // stage is a way to run tests. Stages run one after the other, so that none disturbs the timing of another.
 type stage string
@@ -59,14 +65,14 @@ func (s Scope) stageOf(test Test) stage {
 	switch {
 	case strings.HasPrefix(test.Package, "node/ha/sim"):
 		return stageSimulator
-	case s == ScopeCheck && test.Concurrent && !slowWithRace.MatchString(test.Package):
-		return stageRace
-	case s == ScopeCheck:
-		return stageUnit
 	case test.Package == e2ePackage:
 		return stageEndToEnd
 	case test.Scenario != "":
 		return stageScenarios
+	case s.isShort() && test.Concurrent && !slowWithRace.MatchString(test.Package):
+		return stageRace
+	case s.isShort() || (s == ScopeMain && !test.MainPath):
+		return stageUnit
 	case test.Package == labPackage:
 		return stageLab
 	}

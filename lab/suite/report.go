@@ -11,20 +11,20 @@ import (
 	"text/tabwriter"
 )
 
-// Report prints the tests that have not passed, and then the counts, since readers look at the end first. It returns
-// whether every selected test has passed or was skipped, except that ScopeAll needs its scenarios.
+// Report prints the tests that have not run, the counts, and then the failures, since readers look at the end first. It
+// returns whether every selected test has passed or was skipped, except that ScopeAll needs its scenarios.
 // If brief, it names only the first missing tests of a stage.
 func (s *Suite) Report(brief bool) bool {
 	byOutcome := groupBy(s.selected, s.outcomeOf)
-	if s.Scope != ScopeCheck { // make test runs what that skips
+	if !s.Scope.isShort() { // make test runs what that skips
 		s.printSkipped()
 	}
 	s.printMissing(byOutcome[Missing], brief)
+	s.printCounts()
+	s.printRevisions()
 	for _, test := range slices.Concat(byOutcome[Flaky], byOutcome[Failed]) {
 		s.printFailure(test)
 	}
-	s.printCounts()
-	s.printRevisions()
 
 	if s.Scope == ScopeAll && len(byOutcome[Failed]) > 0 {
 		fmt.Fprintln(s.Out, "To repeat what failed, also after a fix: make test-all ONLY=failed")
@@ -38,6 +38,9 @@ func (s *Suite) Report(brief bool) bool {
 
 func (s *Suite) printSkipped() {
 	for _, test := range s.selected {
+		if s.Scope.stageOf(test) == stageUnit { // these skip what is slow, by design
+			continue
+		}
 		outcome, result := s.history.verdict(test.ID)
 		if outcome == Skipped {
 			fmt.Fprintf(s.Out, "skipped: %s: %s\n", test, strings.Join(s.lastMessages(result, 1), ""))
@@ -64,11 +67,31 @@ func (s *Suite) printMissing(tests []Test, brief bool) {
 
 func (s *Suite) printFailure(test Test) {
 	outcome, result := s.history.verdict(test.ID)
-	fmt.Fprintf(s.Out, "%s: %s (%.0f s, load %.1f)\n", strings.ToUpper(string(outcome)), test, result.Seconds, result.Load)
+	fmt.Fprintf(s.Out, "\n%s: %s (%.0f s, load %.1f)\n",
+		strings.ToUpper(string(outcome)), test, result.Seconds, result.Load)
 	for _, message := range s.lastMessages(result, 4) {
 		fmt.Fprintf(s.Out, "    %.300s\n", message)
 	}
-	fmt.Fprintf(s.Out, "    see %s\n", filepath.Join(s.Results, result.Log))
+	fmt.Fprintf(s.Out, "    log:    %s\n", filepath.Join(s.Results, result.Log))
+	fmt.Fprintf(s.Out, "    repeat: %s RUN='%s'\n", s.Scope.target(test, outcome), exactPattern(test))
+}
+
+// target returns the call of make that runs a test again, but for its selection.
+func (s Scope) target(test Test, outcome Outcome) string {
+	switch s {
+	case ScopeMain:
+		return "make test"
+	case ScopeArea:
+		return "make test AREA=" + test.Area
+	case ScopeAll:
+		return "make test-all ONLY=" + string(outcome)
+	}
+	return "make check"
+}
+
+// exactPattern returns the value of RUN that selects only test. It has no apostrophe, which would end the quotes.
+func exactPattern(test Test) string {
+	return "^" + strings.ReplaceAll(regexp.QuoteMeta(test.String()), "'", ".") + "$"
 }
 
 // messageLine matches what testing.T, the compiler and a panic print, as opposed to the logs of servers.

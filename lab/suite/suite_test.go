@@ -141,6 +141,7 @@ func TestPassAfterFailureIsFlakyUntilAFix(t *testing.T) {
 	s.run(t.Context(), "skip", "B", Passed, Failed, Passed)
 	s.run(t.Context(), "", "B", Passed, Flaky, Passed)
 	s.wantReported("a row is lost")
+	s.wantReported("repeat: make test-all ONLY=flaky RUN='^sample TestB$'")
 
 	s.commit()
 	s.options.Only = Flaky

@@ -43,7 +43,7 @@ func parseFlags() suite.Options {
 	}
 
 	flag.Func("scope", "which tests to run (default all)",
-		choice(&options.Scope, suite.ScopeCheck, suite.ScopeMain, suite.ScopeArea, suite.ScopeAll))
+		choice(&options.Scope, suite.ScopeRace, suite.ScopeCheck, suite.ScopeMain, suite.ScopeArea, suite.ScopeAll))
 	flag.Func("only", "run the tests with this outcome so far (default missing)",
 		choice(&options.Only, suite.Missing, suite.Failed, suite.Flaky, suite.Skipped, suite.Passed))
 	flag.Func("area", "areas of scripts/areas, with commas between them", func(text string) error {
