@@ -147,6 +147,7 @@ release: ## build the binaries, packages, SBOMs and SHA256SUMS in an empty dist/
 	@[ -z "$$(git status --porcelain)" ] || { echo "error: commit your changes before a release" >&2; exit 1; }
 	rm -rf dist
 	@$(MAKE) --no-print-directory packages
+	@scripts/lint-packages
 	@VERSION="$(VERSION)" scripts/sbom
 	cd dist && sha256sum pgctl* >SHA256SUMS
 

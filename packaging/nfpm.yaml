@@ -9,9 +9,11 @@ priority: optional
 license: see the source
 description: |
   Highly available PostgreSQL clusters on your own servers.
-  Runs clusters defined in YAML across hosts and data centers, and fails over without losing acknowledged commits.
+  Runs clusters defined in YAML across hosts and data centers, and fails over
+  without losing acknowledged commits.
 # Not a dependency, because Debian's package creates and starts a default cluster. See docs/getting-started/install.md.
 suggests: [postgresql, pgbouncer]
+umask: 0o022 # or the modes would be those of the checkout
 contents:
   - {src: dist/pgctl, dst: /usr/bin/pgctl, file_info: {mode: 0755}}
   - {src: packaging/pgctl.service, dst: /usr/lib/systemd/system/pgctl.service}
@@ -30,6 +32,11 @@ contents:
   - {src: packaging/completions/pgctl.zsh, dst: /usr/share/zsh/vendor-completions/_pgctl}
   - {src: packaging/completions/pgctl.fish, dst: /usr/share/fish/vendor_completions.d/pgctl.fish}
   - {src: dist/pgctl.1.gz, dst: /usr/share/man/man1/pgctl.1.gz}
+  - {src: dist/changelog.gz, dst: /usr/share/doc/pgctl/changelog.gz, packager: deb}
+  - {src: packaging/lintian-overrides, dst: /usr/share/lintian/overrides/pgctl, packager: deb}
+overrides:
+  deb:
+    depends: [libc6] # for the PAM module
 scripts:
   postinstall: packaging/postinstall
   preremove: packaging/preremove
