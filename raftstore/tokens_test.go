@@ -15,7 +15,7 @@ func token(name string) model.Token {
 	return model.Token{
 		Caller:  model.Caller{Name: name, Role: model.Operator, Team: "ecom"},
 		Hash:    hash[:],
-		Expires: testTime.AddDate(0, 1, 0),
+		Expires: time.Now().AddDate(0, 1, 0), // a Raft group has the real clock
 	}
 }
 
