@@ -8,41 +8,31 @@ import (
 )
 
 // silentServers remembers which servers do not answer the heartbeats of this Raft leader. The zero value has none.
+//
+// The transport feeds it. Raft's observations name no term, so a late failure from an earlier one would begin a silence
+// that nothing ends; see findings/raft-heartbeat-failure-outlives-term.sh.
 type silentServers struct {
 	mu    sync.Mutex
-	since map[raft.ServerID]silence
+	term  uint64
+	since map[raft.ServerID]time.Time // when the first heartbeat without an answer was sent
 }
 
-type silence struct {
-	term        uint64
-	lastContact time.Time
-}
-
-// watchContact keeps s.silent up to date until the store closes.
-func (s *Store) watchContact() {
-	// Raft calls the filter for each observation. A channel could drop the one that ends a silence.
-	observer := raft.NewObserver(nil, false, func(o *raft.Observation) bool {
-		s.silent.observe(o.Data, o.Raft.CurrentTerm())
-		return false
-	})
-	s.raft.RegisterObserver(observer)
-	defer s.raft.DeregisterObserver(observer)
-	<-s.ctx.Done()
-}
-
-func (s *silentServers) observe(observation any, term uint64) {
+// record notes the outcome of a heartbeat that the leader of term has sent.
+func (s *silentServers) record(id raft.ServerID, term uint64, sent time.Time, answered bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	switch o := observation.(type) {
-	case raft.FailedHeartbeatObservation:
-		if s.since == nil {
-			s.since = map[raft.ServerID]silence{}
-		}
-		s.since[o.PeerID] = silence{term, o.LastContact}
-	case raft.ResumedHeartbeatObservation:
-		delete(s.since, o.PeerID)
-	case raft.PeerObservation:
-		delete(s.since, o.Peer.ID)
+	if term < s.term {
+		return
+	}
+	if term > s.term {
+		s.term = term
+		s.since = map[raft.ServerID]time.Time{}
+	}
+
+	if answered {
+		delete(s.since, id)
+	} else if _, silent := s.since[id]; !silent {
+		s.since[id] = sent
 	}
 }
 
@@ -50,8 +40,8 @@ func (s *silentServers) observe(observation any, term uint64) {
 func (s *silentServers) of(id raft.ServerID, term uint64) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if found, silent := s.since[id]; silent && found.term == term {
-		return time.Since(found.lastContact)
+	if since, silent := s.since[id]; silent && s.term == term {
+		return time.Since(since)
 	}
 	return 0
 }

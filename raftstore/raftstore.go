@@ -143,7 +143,6 @@ func Open(c Config) (*Store, error) {
 
 	s.loadEvidence()
 	s.transport.start()
-	s.start(s.watchContact)
 	s.start(s.trackLeadership, s.expediteElections, s.proposeBatches, s.deliverResults, s.announceCommits,
 		s.confirmReads, s.snapshotBySize, s.enforceRevocations, s.watchDisk, s.screenRequests, s.tendEvidence,
 		s.yieldToNewerLog,
@@ -234,7 +233,9 @@ func (s *Store) startRaft(c *Config) (err error) {
 			err = model.Errorf(model.CodeUnavailable, "cannot start Raft: %v", p)
 		}
 	}()
-	retrying := &retryingTransport{NetworkTransport: s.net, ctx: s.ctx, disk: s.disk, screened: s.screened}
+	retrying := &retryingTransport{
+		NetworkTransport: s.net, ctx: s.ctx, disk: s.disk, screened: s.screened, silent: &s.silent,
+	}
 	s.raft, err = raft.NewRaft(rc, s.fsm, cache, s.disk, wrapped, retrying)
 	if err != nil {
 		return model.Errorf(model.CodeUnavailable, "cannot start Raft: %w", err)

@@ -22,6 +22,7 @@ type retryingTransport struct {
 	ctx      context.Context
 	disk     *disk
 	screened <-chan raft.RPC
+	silent   *silentServers
 }
 
 // Consumer implements raft.Transport; see screenRequests.
@@ -31,16 +32,19 @@ func (t *retryingTransport) Consumer() <-chan raft.RPC { return t.screened }
 func (t *retryingTransport) AppendEntries(
 	id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) error {
-	heartbeat := req.PrevLogEntry == 0 && len(req.Entries) == 0
-	if !heartbeat {
-		previous, _ := t.disk.idAt(req.PrevLogEntry) // unknown if it is the last one of a snapshot
-		req = withPrevious(req, previous)
+	if heartbeat := req.PrevLogEntry == 0 && len(req.Entries) == 0; heartbeat {
+		sent := time.Now()
+		err := t.NetworkTransport.AppendEntries(id, target, req, resp)
+		t.silent.record(id, req.Term, sent, err == nil)
+		return err
 	}
 
+	previous, _ := t.disk.idAt(req.PrevLogEntry) // unknown if it is the last one of a snapshot
+	req = withPrevious(req, previous)
 	for {
 		err := t.NetworkTransport.AppendEntries(id, target, req, resp)
-		if err == nil || heartbeat {
-			return err
+		if err == nil {
+			return nil
 		}
 		if clock.Sleep(t.ctx, appendRetryDelay) != nil || !t.replicates(id, target, req.Term) {
 			return err
