@@ -7,8 +7,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/client"
 )
 
 // waitForServers waits until the Raft group has a leader and exactly the named voters, given in sorted order.
@@ -27,6 +29,44 @@ func waitForServers(t *testing.T, name string, names ...string) {
 		slices.Sort(have)
 		return hasLeader && slices.Equal(have, names), fmt.Sprintf("%+v", out)
 	})
+}
+
+// A host calls itself a server before it has a vote. Whoever waits for the status before taking down the next host must
+// not lose the quorum.
+func TestStatusWaitsForThirdVoter(t *testing.T) {
+	rareCase(t, "hosts")
+
+	wiped := "dev-3"
+	if raftLeader(t) == wiped {
+		wiped = "dev-2"
+	}
+	killHost(t, wiped)
+	if err := os.RemoveAll(filepath.Join(testbed.dir, wiped, "data")); err != nil {
+		t.Fatal(err)
+	}
+	mustRun(t, "dev", "start", wiped)
+
+	c, err := testbed.newClient()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	awaitRaftProblems := func(some bool) {
+		for end := time.Now().Add(waitTimeout); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
+			if all, err := c.Statuses(t.Context(), client.ReadOptions{}); err == nil && some == (len(all.Raft) > 0) {
+				return
+			}
+		}
+		t.Fatalf("the status does not change:\n%s", mustRun(t, "system", "raft", "list"))
+	}
+	waitForOutput(t, []string{"events"}, wiped+" left the Raft group")
+	awaitRaftProblems(true)
+	awaitRaftProblems(false)
+
+	prediction, err := c.WhatIf(t.Context(), "dev-1", "")
+	if err != nil || !prediction.Losses[0].RaftQuorum {
+		t.Errorf("the status has no problem, but the loss of dev-1 would cost the quorum: %+v, %v", prediction, err)
+	}
 }
 
 // A lost server is replaced, so the group survives a second loss. After the quorum is lost, an operator

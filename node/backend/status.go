@@ -206,19 +206,33 @@ func (r Reporter) InstallationStatus(state *raftstore.State) api.InstallationSta
 		v.Found.Problems = append(v.Found.Problems, find(state)...)
 	}
 
-	silences := map[string]time.Duration{}
-	if r.Store.IsLeader() {
-		servers, _ := r.Store.Servers() // without them, the heartbeats decide
-		for _, s := range servers {
-			silences[s.Name] = s.Silence
-		}
-	}
+	voters := r.voters()
 	for host := range state.Hosts() {
+		voter, votes := voters[host.Name]
+		if len(voters) > 0 {
+			host.Server = votes // a host calls itself a server before it has a vote
+		}
 		v.Hosts = append(v.Hosts, health.Host{
-			Host: host, Status: hosts[host.Name], Idle: isIdle(state, host.Name), RaftSilence: silences[host.Name],
+			Host: host, Status: hosts[host.Name], Idle: isIdle(state, host.Name), RaftSilence: voter.Silence,
 		})
 	}
 	return health.InstallationStatus(v)
+}
+
+// voters returns the voting members of the Raft group by name, or none unless this daemon leads it.
+func (r Reporter) voters() map[string]raftstore.ServerInfo {
+	if !r.Store.IsLeader() {
+		return nil
+	}
+
+	voters := map[string]raftstore.ServerInfo{}
+	servers, _ := r.Store.Servers() // without them, the hosts' records and heartbeats decide
+	for _, s := range servers {
+		if s.Voter {
+			voters[s.Name] = s
+		}
+	}
+	return voters
 }
 
 func isIdle(state *raftstore.State, host string) bool {
