@@ -18,7 +18,10 @@ func guardCommand() *command {
 
 		Description: "Kills an instance of a lease-mode cluster when its lease expires, even if the daemon hangs.\n" +
 			"The guard keeps its state in a file in socket_dir and can be restarted at any time.",
-		Flags:  []cli.Flag{daemonConfigFlag()},
+		Flags: []cli.Flag{
+			daemonConfigFlag(),
+			&cli.BoolFlag{Name: "realtime", Usage: "run with real-time priority if the kernel grants it"},
+		},
 		Action: runGuard,
 	}
 }
@@ -48,6 +51,11 @@ func runGuard(c *cli.Context) error {
 		return err
 	}
 
+	if c.Bool("realtime") {
+		if err := guard.RaisePriority(); err != nil {
+			log([]byte("failed to get real-time priority, so an overloaded host may delay the guard: " + err.Error()))
+		}
+	}
 	if err := guard.LockMemory(); err != nil {
 		log([]byte("failed to lock memory: " + err.Error()))
 	}

@@ -140,6 +140,17 @@ func (l tenants) checkSupervision() {
 		}
 		return err
 	})
+
+	// The guard has real-time priority where it can, and also works where the kernel refuses that.
+	const threads = "ps -L -o cls= -o rtprio= -p $(systemctl show -P MainPID pgctl-guard) | uniq | xargs"
+	if got := strings.TrimSpace(l.shell(l.host, threads)); got != "RR 50" {
+		l.Errorf("the threads of the guard have the scheduling %q", got)
+	}
+	l.shell(l.host, `mkdir -p /run/systemd/system/pgctl-guard.service.d
+		printf '[Service]\nRestrictRealtime=yes\n' >/run/systemd/system/pgctl-guard.service.d/test.conf
+		systemctl daemon-reload
+		systemctl restart pgctl-guard`)
+
 	l.create("guarded", "")
 	l.shell(l.host, "systemctl stop pgctl")
 	l.poll("the guard to kill the primary", func(context.Context) error {
