@@ -12,6 +12,8 @@ const MinReadings = 12
 type Gauge struct {
 	// Tolerance is the growth that counts as noise, in the unit of the readings.
 	Tolerance float64
+	// Limit is the size up to which the quantity is meant to grow, or 0 if it should settle early.
+	Limit float64
 
 	life     string
 	readings map[string][]float64 // by life, oldest first
@@ -46,10 +48,15 @@ func (g *Gauge) Floors() []float64 {
 	}
 }
 
-// Check fails if the floor rises by more than the tolerance from each of those quarters to the next.
+// Check fails if the floor rises by more than the tolerance from each of those quarters to the next. With a
+// limit, it fails instead if the last floor exceeds that.
 func (g *Gauge) Check() error {
 	floors := g.Floors()
-	if floors != nil && floors[1]-floors[0] > g.Tolerance && floors[2]-floors[1] > g.Tolerance {
+	switch {
+	case floors == nil:
+	case g.Limit > 0 && floors[2] > g.Limit:
+		return fmt.Errorf("has grown to %.0f, beyond its limit of %.0f", floors[2], g.Limit)
+	case g.Limit == 0 && floors[1]-floors[0] > g.Tolerance && floors[2]-floors[1] > g.Tolerance:
 		return fmt.Errorf("has grown from %.0f to %.0f to %.0f", floors[0], floors[1], floors[2])
 	}
 	return nil

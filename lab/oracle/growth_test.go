@@ -28,3 +28,15 @@ func TestGaugeTellsLeaksFromNoise(t *testing.T) {
 		}
 	}
 }
+
+func TestGaugeMayGrowToItsLimit(t *testing.T) {
+	for limit, exceeded := range map[float64]bool{120: false, 90: true} {
+		gauge := Gauge{Tolerance: 2, Limit: limit}
+		for n := range MinReadings {
+			gauge.Add("", float64(10*(n+1)))
+		}
+		if err := gauge.Check(); (err != nil) != exceeded {
+			t.Errorf("limit %.0f: got %v", limit, err)
+		}
+	}
+}

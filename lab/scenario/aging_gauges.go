@@ -30,9 +30,16 @@ const (
 	// leadershipsTag marks the rows that get a record for each promotion, as PostgreSQL's history files do, and are
 	// therefore known to grow.
 	leadershipsTag = 4
-	// eventsTag marks the events. Those that belong to none of the three clusters are far from their limit.
-	eventsTag = 7
+	eventsTag      = 7
+	operationsTag  = 24
 )
+
+// slowTables has the limits of the tables that take longer than an aging to fill up, by tag. The store keeps 1,000
+// events of each cluster, and five operations of each cluster and kind.
+var slowTables = map[byte]float64{
+	eventsTag:     3*1000 + 2000, // the others concern the hosts and the copies
+	operationsTag: 4 * 5 * 8,     // the rounds use fewer kinds, on the three clusters and the copy
+}
 
 // daemonMetrics has the tolerances of the metrics that tell a daemon's leaks.
 var daemonMetrics = map[string]float64{
@@ -45,10 +52,10 @@ var daemonMetrics = map[string]float64{
 // gauges has what must not grow without bound, by names such as "h1 go_goroutines".
 type gauges map[string]*oracle.Gauge
 
-// reading is the present value of a gauge; see oracle.Gauge for life and tolerance.
+// reading is the present value of a gauge; see oracle.Gauge for the other fields.
 type reading struct {
-	gauge, life      string
-	value, tolerance float64
+	gauge, life             string
+	value, tolerance, limit float64
 }
 
 // readGauges reads all gauges, and appends them to a file for the person who has to explain a trend.
@@ -73,7 +80,7 @@ func (a *aging) readGauges(ctx context.Context) error {
 	}
 	for _, r := range readings {
 		if a.gauges[r.gauge] == nil {
-			a.gauges[r.gauge] = &oracle.Gauge{Tolerance: r.tolerance}
+			a.gauges[r.gauge] = &oracle.Gauge{Tolerance: r.tolerance, Limit: r.limit}
 		}
 		a.gauges[r.gauge].Add(r.life, r.value)
 		fmt.Fprintf(file, "%.0f\t%s\t%s\t%.0f\n", time.Since(a.began).Seconds(), r.gauge, r.life, r.value)
@@ -95,11 +102,9 @@ func (a *aging) readStore(ctx context.Context) ([]reading, error) {
 	readings := []reading{{gauge: "tokens", value: float64(len(tokens.Tokens))}}
 	for tag, sizes := range rowSizes(&snapshot) {
 		table := fmt.Sprintf("table %02d of the store", tag)
-		rows := reading{gauge: table + ", rows", value: float64(len(sizes)), tolerance: 10}
-		if tag == eventsTag {
-			rows.tolerance = 150
-		}
-		readings = append(readings, rows)
+		readings = append(readings, reading{
+			gauge: table + ", rows", value: float64(len(sizes)), tolerance: 10, limit: slowTables[tag],
+		})
 		if tag != leadershipsTag {
 			largest := float64(slices.Max(sizes))
 			readings = append(readings, reading{gauge: table + ", largest row", value: largest, tolerance: 1 << 10})

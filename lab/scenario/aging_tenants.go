@@ -8,14 +8,12 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/internal/writer"
 	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/lab/oracle"
-	"github.com/pgctl/pgctl/model"
 )
 
 const (
@@ -82,30 +80,7 @@ func (a *aging) setUp(ctx context.Context) error {
 			return fmt.Errorf("%s: %w", t.name, err)
 		}
 	}
-	return errors.Join(a.fillEventLogs(ctx), a.settle(ctx))
-}
-
-// fillEventLogs gives each cluster as many events as the store keeps, with requests that it refuses. From then on each
-// event displaces another.
-func (a *aging) fillEventLogs(ctx context.Context) error {
-	const keptEvents = 1000
-	var senders errgroup.Group
-	for n, t := range a.tenants {
-		server := a.env.serverAPIs[a.env.servers()[n].Name] // each has a request limit of its own
-		senders.Go(func() error {
-			for range keptEvents {
-				_, err := server.Switchover(ctx, t.name, api.PromotionRequest{To: "nobody"})
-				if err == nil || model.CodeOf(err) == model.CodeUnavailable {
-					return errors.Join(errors.New("a switchover to no instance was not refused"), err)
-				}
-				if err := harness.Sleep(ctx, 5*time.Millisecond); err != nil {
-					return err
-				}
-			}
-			return nil
-		})
-	}
-	return senders.Wait()
+	return a.settle(ctx)
 }
 
 // adoptedManifest returns the manifest of the adopted cluster as its team would change it: pgctl manages the
