@@ -41,7 +41,7 @@ func TestJobsOfPgCronMove(t *testing.T) {
 			where backend_type ~ 'pg_cron' and backend_start < now() - interval '2 s'`) == "1"
 	})
 
-	_, err := l.cutOver(CutoverOptions{}, func() {})
+	_, err := l.cutOver(CutoverOptions{Accept: []string{cronWorkers}}, func() {}) // this copy trusts its socket
 	l.must(err)
 	l.to.as("app", "insert into task values (1)")
 	eventually.True(t, "the job runs on the copy", func() bool { return l.to.as("app", "table task") == "" })

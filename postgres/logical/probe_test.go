@@ -215,6 +215,7 @@ func TestProbesOfOtherOwners(t *testing.T) {
 	l.must(Release(t.Context(), l.From, model.LinkPrefix, ""))
 	l.From = l.from.server("app")
 	l.Feed = l.From
+	l.to.SQL("alter role " + pgtest.ProbeOwner + " password 'of the manifest'") // such a role cannot read passwords
 	l.copy(false)
 	l.wantNoDifferences("the copy without a superuser")
 	l.checkProbes()
