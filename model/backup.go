@@ -273,6 +273,8 @@ type BackupState struct {
 	Last     map[OperationKind]BackupOutcome `json:"last,omitempty"`     // of each kind of operation on backups
 	Verified *BackupOutcome                  `json:"verified,omitempty"` // the last drill that passed
 	Relisted OperationID                     `json:"relisted,omitempty"` // the canceled one that the lists reflect
+	// ExpiryError is why the expired backups could not be deleted after the last backup.
+	ExpiryError string `json:"expiryError,omitempty"`
 
 	Timing  RestoreTiming `json:"timing,omitzero"`  // what drills have measured
 	Written WALTally      `json:"written,omitzero"` // as of the last change of Archived

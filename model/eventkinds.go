@@ -368,8 +368,6 @@ var (
 		"A backup was deleted on request.")
 	EventBackupExpired = declareEvent("backup.expired",
 		"The expired backups of an earlier series were deleted.")
-	EventBackupExpiryFailed = declareEvent("backup.expiry_failed",
-		"Expired backups could not be deleted.")
 	EventBackupFailed = declareEvent("backup.failed",
 		"A backup, dump, drill or deletion has failed.")
 	EventBackupInterrupted = declareEvent("backup.interrupted",

@@ -66,6 +66,31 @@ func setMode(t *testing.T, dir string, mode os.FileMode) {
 	}
 }
 
+// A repository that takes backups but deletes none fills up. The status says so until its remedy has worked.
+func TestFailedExpiryIsAProblem(t *testing.T) {
+	rareCase(t, "backup")
+
+	repository := archiveDir(t)
+	s := newBackupStory(t, "hoard", "15", "repository: "+repository)
+	oldest := readBackups(t, s.name).Backups[0].ID
+	dirs, _ := filepath.Glob(filepath.Join(repository, "*", "*", "backup-"+oldest))
+	if len(dirs) != 1 {
+		t.Fatalf("the directories of backup %s are %q", oldest, dirs)
+	}
+
+	setMode(t, dirs[0], 0o555)
+	mustRun(t, "backup", "create", s.name, "--full")
+	mustRun(t, "backup", "create", s.name, "--full")
+	status := s.awaitProblem("backup-expiry-failed")
+
+	setMode(t, dirs[0], 0o755)
+	runRemedy(t, status.Problems[0])
+	waitHealthy(t, s.name, 1)
+	if _, err := os.Stat(dirs[0]); err == nil {
+		t.Errorf("the cluster is healthy, but %s is still there", dirs[0])
+	}
+}
+
 // WAL that waits for the archive is lost, as it is with a primary's host. Nobody may call that period restorable.
 func TestBackupFollowsGap(t *testing.T) {
 	rareCase(t, "backup")

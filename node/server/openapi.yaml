@@ -3357,6 +3357,7 @@ components:
         last: {type: object, additionalProperties: {$ref: '#/components/schemas/BackupOutcome'}, description: of each kind of operation on backups}
         verified: {$ref: '#/components/schemas/BackupOutcome', description: the last drill that passed}
         relisted: {type: integer, description: the canceled one that the lists reflect}
+        expiryError: {type: string, description: '`expiryError` is why the expired backups could not be deleted after the last backup.'}
         timing: {$ref: '#/components/schemas/RestoreTiming', description: what drills have measured}
         written: {$ref: '#/components/schemas/WALTally', description: as of the last change of `archived`}
         flushWanted: {type: integer, description: 'The primary archives its current segment when `flushWanted` exceeds `flushed`. Both are store indexes: all commits that preceded the index `flushed` are in the repository, and `archived` includes them.'}
@@ -3384,6 +3385,7 @@ components:
         last: {type: object, additionalProperties: {$ref: '#/components/schemas/BackupOutcome'}, description: of each kind of operation on backups}
         verified: {$ref: '#/components/schemas/BackupOutcome', description: the last drill that passed}
         relisted: {type: integer, description: the canceled one that the lists reflect}
+        expiryError: {type: string, description: '`expiryError` is why the expired backups could not be deleted after the last backup.'}
         timing: {$ref: '#/components/schemas/RestoreTiming', description: what drills have measured}
         written: {$ref: '#/components/schemas/WALTally', description: as of the last change of `archived`}
         flushWanted: {type: integer, description: 'The primary archives its current segment when `flushWanted` exceeds `flushed`. Both are store indexes: all commits that preceded the index `flushed` are in the repository, and `archived` includes them.'}
@@ -5818,6 +5820,7 @@ components:
         last: {type: object, additionalProperties: {$ref: '#/components/schemas/BackupOutcome'}, description: of each kind of operation on backups}
         verified: {$ref: '#/components/schemas/BackupOutcome', description: the last drill that passed}
         relisted: {type: integer, description: the canceled one that the lists reflect}
+        expiryError: {type: string, description: '`expiryError` is why the expired backups could not be deleted after the last backup.'}
         timing: {$ref: '#/components/schemas/RestoreTiming', description: what drills have measured}
         written: {$ref: '#/components/schemas/WALTally', description: as of the last change of `archived`}
         flushWanted: {type: integer, description: 'The primary archives its current segment when `flushWanted` exceeds `flushed`. Both are store indexes: all commits that preceded the index `flushed` are in the repository, and `archived` includes them.'}

@@ -17,6 +17,8 @@ var (
 		"The last base backup has failed.")
 	codeLogicalBackupFailed = problems.Declare("logical-backup-failed",
 		"The last logical backup has failed.")
+	codeExpiryFailed = problems.Declare("backup-expiry-failed",
+		"Expired backups and their WAL could not be deleted after the last backup.")
 	codeDrillFailed = problems.Declare("drill-failed",
 		"The last restore drill has failed.")
 	codeReadBackOverdue = problems.Declare("read-back-overdue",
@@ -164,6 +166,17 @@ func checkBackups(h *health.Check, r model.ClusterRepository) {
 			Reason:   t.Error,
 			Instance: t.Instance,
 			Hint:     "pgctl retries by itself; to retry now, run pgctl backup create " + name + " --logical",
+		})
+	}
+	if state.ExpiryError != "" {
+		h.Add(api.Problem{
+			Code:          codeExpiryFailed,
+			Level:         api.LevelDegraded,
+			Message:       "the expired backups could not be deleted, so the repository grows",
+			Reason:        state.ExpiryError,
+			Hint:          "remove the cause; pgctl retries after each backup, such as with pgctl backup create " + name,
+			Command:       "pgctl backup create " + name,
+			NeedsOperator: true,
 		})
 	}
 	if t := state.Last[model.OpDrill]; t.Error != "" {

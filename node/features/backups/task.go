@@ -144,7 +144,8 @@ type attempt struct {
 	repository model.ClusterRepository
 	path       string
 
-	latest atomic.Pointer[repository.CatalogUpdate]
+	latest      atomic.Pointer[repository.CatalogUpdate]
+	expiryError string // see model.BackupState
 }
 
 var errOtherData = errors.New("the data or the repository of the cluster is being replaced")
@@ -314,6 +315,9 @@ func (t *attempt) withResult(s model.BackupState, result repository.CatalogUpdat
 	r.State = withLists(s, result.Lists)
 	if t.op.Kind == model.OpDrill {
 		r.State.Backups, _ = withFindings(r.State.Backups, drillFindings(result, failure))
+	}
+	if t.op.Kind == model.OpBackup && failure == nil {
+		r.State.ExpiryError = t.expiryError
 	}
 	if result.Timing.Size > 0 {
 		r.State.Timing = r.State.Timing.With(result.Timing)
@@ -495,11 +499,8 @@ func (t *attempt) expire(
 		}
 	}
 	expiry, err := t.runChild(ctx, pg, expire)
-	if err != nil && ctx.Err() == nil {
-		t.RecordEvent(model.Event{
-			Severity: model.SeverityWarning, Cluster: t.cluster.Name, Instance: t.instance.Name, Host: t.Host,
-			Kind: model.EventBackupExpiryFailed, Message: "failed to delete expired backups: " + model.Message(err),
-		})
+	if err != nil && ctx.Err() == nil && !errors.Is(err, process.ErrInterrupted) {
+		t.expiryError = fmt.Sprintf("%.500s", model.Message(err))
 	}
 	return expiry.Catalog
 }
