@@ -8,7 +8,7 @@ ssh:
   # jump: admin@bastion.example.org
   # key: ~/.ssh/id_ed25519
 
-# What makes a new cluster reachable, tuned and backed up; see docs/production.md.
+# What makes a new cluster reachable, tuned and backed up; see docs/getting-started/production.md.
 backups:
   repository: /mnt/backups/pgctl # a directory with mode 1777 that all hosts share, or s3://BUCKET/PREFIX
   # endpoint: https://s3.example.org # for S3 other than AWS; also region and ca
@@ -17,7 +17,7 @@ clientNetworks: [10.8.0.0/16] # from where applications may connect
 virtualIPs: [10.0.0.100-10.0.0.149, 10.0.1.100-10.0.1.149, 10.0.2.100-10.0.2.149] # free addresses, in each subnet
 defaultMemory: 4Gi # reserved and tuned for per instance, unless a manifest names its memory; default: 1Gi
 
-# Every daemon serves the DNS names of the clusters; see docs/dns.md.
+# Every daemon serves the DNS names of the clusters; see docs/guides/dns.md.
 # dns:
 #   zone: db.example.org # once set, connection strings use the names
 #   port: 53 # default: 7453
@@ -39,7 +39,7 @@ hosts:
     dataCenter: fra2
     labels: {disk: nvme} # for placement rules in manifests
     dataDir: /mnt/nvme/pgctl # default: /var/lib/pgctl; cannot be changed later
-    pools: # selected by a manifest's storageClass; see docs/volumes.md
+    pools: # selected by a manifest's storageClass; see docs/guides/volumes.md
       archive: /mnt/big/pgctl # a plain directory
       default: {type: loop, path: /mnt/nvme/volumes} # these two enforce volume.size
       fast: {type: lvm, volumeGroup: nvme}
@@ -50,3 +50,5 @@ hosts:
     # Whether the host may be a Raft server: auto, always or never. pgctl runs three servers
     # (five with five data centers) and replaces lost ones.
     server: auto
+  # With only two data centers, a small host at a third site keeps the Raft majority; see docs/guides/data-centers.md.
+  # - {name: tiebreaker, address: 10.0.9.11, dataCenter: office, witness: true}
