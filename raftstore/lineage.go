@@ -134,7 +134,10 @@ func (s *State) includes(command entryID) bool {
 		return false
 	}
 	t, remembered := s.tenureAt(command.Index)
-	return !remembered || command.Run == 0 || t.has(command)
+	if !remembered || command.Run == 0 {
+		return true
+	}
+	return t.has(command) && command.Index <= s.endOf(t) // between two tenures are entries without commands
 }
 
 // forkIndex returns the index of the last command that two states of one group share. If they have parted within a
