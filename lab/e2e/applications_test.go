@@ -168,7 +168,7 @@ func TestApplicationsAcrossUpgrades(t *testing.T) {
 
 	pooled := weekDSN(t, "analyst", "app", "--pooler")
 	stop := keepLoggingIn(t, pooled)
-	apply(t, atVersion(weekManifest(access), 17))
+	upgradeOffline(t, firstWeek, weekManifest(access), 17)
 	mustRun(t, "upgrade", "discard", firstWeek, "--confirm", firstWeek)
 	raiseVersion(t, weekManifest(access, online), 18)
 	awaitReady(t, firstWeek, "upgrade", "cutover")

@@ -140,7 +140,7 @@ func TestMajorUpgradeKeepsHostCertificate(t *testing.T) {
 	text := manifest("vault", 2, "pgctl: {hostTLS: {"+files+"}}")
 	apply(t, text)
 	waitHealthy(t, "vault", 1)
-	apply(t, atVersion(text, 18))
+	upgradeOffline(t, "vault", text, 18)
 
 	password := strings.TrimSpace(mustRun(t, "role", "password", "vault", "app"))
 	waitForLogin(t, "user=app password="+password+" sslmode=verify-full sslrootcert="+dir+"/host.crt", "logged in as app")

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -49,15 +50,14 @@ func TestPartialViewRisksNoData(t *testing.T) {
 	waitHealthy(t, name, 2)
 
 	_, primary := primaryOf(t, name)
-	lost := []string{primary}
-	for _, host := range []string{"dev-4", "dev-3", "dev-2"} {
-		if host != primary {
-			lost = append(lost, host)
-		}
+	survivor := "dev-1"
+	if primary == survivor {
+		survivor = "dev-2"
 	}
-	if primary == "dev-1" {
-		lost = lost[:len(lost)-1]
-	}
+	lost := slices.DeleteFunc([]string{"dev-4", "dev-3", "dev-2", "dev-1"}, func(host string) bool {
+		return host == survivor || host == primary
+	})
+	lost = append(lost, primary) // last, so that no failover begins
 	for _, host := range lost {
 		killHost(t, host)
 	}

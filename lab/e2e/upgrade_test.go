@@ -69,6 +69,13 @@ func raiseVersion(t testing.TB, manifest string, major int) string {
 	return out
 }
 
+// upgradeOffline carries out a major upgrade, which can take longer than apply waits.
+func upgradeOffline(t testing.TB, cluster, manifest string, major int) {
+	t.Helper()
+	raiseVersion(t, manifest, major)
+	awaitUpgrade(t, cluster, model.UpgradeCompleted)
+}
+
 // awaitUpgrade waits for one of the phases. Each step has the full timeout, and an unexpected end fails at once.
 func awaitUpgrade(t testing.TB, cluster string, phases ...model.UpgradePhase) *model.Upgrade {
 	t.Helper()

@@ -186,6 +186,7 @@ func TestCopyArchivesTheSameTimeline(t *testing.T) {
 	rareCase(t, "backup")
 
 	s, _, _ := newPairStory(t, "orders")
+	apply(t, withPostgres(t, s.manifest(s.name, 2), "parameters: {autovacuum: 'off'}")) // its commits end the idle time
 	s.awaitBoth(s.commitUpTo(10))
 	s.writeAsCopy(false)
 	s.awaitStatus("both repositories have a second writer", func(api.ClusterStatus) bool {
