@@ -280,6 +280,15 @@ func (l *logBuffer) has(part string) bool {
 	return strings.Contains(l.text.String(), part)
 }
 
+// A pipeline would bypass the screening and the retries of the transport, and can deadlock.
+func TestReplicationIsNotPipelined(t *testing.T) {
+	g := newGroup(t, 1, nil)
+	_, err := g.stores[g.leader()].net.AppendEntriesPipeline("other", "127.0.0.1:1")
+	if !errors.Is(err, raft.ErrPipelineReplicationNotSupported) {
+		t.Errorf("got %v", err)
+	}
+}
+
 // Raft must not see the failures to replicate to a stopped server, since it would back off for up to 10 s.
 func TestReplicationDoesNotBackOff(t *testing.T) {
 	logs := map[string]*logBuffer{}

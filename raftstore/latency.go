@@ -11,7 +11,7 @@ import (
 )
 
 // timeoutRoundTrips is the heartbeat timeout in round trips to the most distant server. Config.Heartbeat is
-// the lower bound. Heartbeats are not pipelined, so each takes a full round trip.
+// the lower bound. Each heartbeat takes a full round trip.
 const timeoutRoundTrips = 10
 
 // maxRoundTrip caps measurements at an intercontinental round trip, and thus the timeout at 3 s. Larger

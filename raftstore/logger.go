@@ -21,7 +21,6 @@ func raftLogger(log *slog.Logger) hclog.Logger {
 // debug level, since the transport logs the cause at a limited rate.
 var unreachableMessages = []string{
 	"failed to make requestVote RPC", "failed to appendEntries to", "failed to heartbeat to", "failed to contact",
-	"failed to pipeline appendEntries", "failed to start pipeline replication to",
 	"Election timeout reached, restarting election",
 }
 

@@ -89,8 +89,7 @@ func withPrevious(req *raft.AppendEntriesRequest, previous entryID) *raft.Append
 	return &extended
 }
 
-// takePrevious undoes withPrevious. It returns false for a request of a pipeline, which needs no screening: it follows
-// one that has passed, and its connection does not survive a revert.
+// takePrevious undoes withPrevious. It returns false for a heartbeat, which changes no log.
 func takePrevious(req *raft.AppendEntriesRequest) (previous entryID, found bool) {
 	if len(req.Entries) == 0 || req.Entries[0].Index != req.PrevLogEntry {
 		return previous, false

@@ -193,6 +193,9 @@ func (s *Store) startRaft(c *Config) (err error) {
 	s.timeouts = raftTimeouts{rc.HeartbeatTimeout, rc.ElectionTimeout}
 	s.net = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: stallAwareLayer{s.transport, s}, MaxPool: 4, Timeout: 2 * time.Second, Logger: rc.Logger,
+		// No pipelining. In Raft 1.7.3 it can deadlock, and the follower then gets only heartbeats until the next
+		// election; see https://github.com/hashicorp/raft/issues/612.
+		MaxRPCsInFlight: 1,
 	})
 
 	dir := filepath.Join(c.Dir, snapshotDir)

@@ -189,8 +189,7 @@ func (s *Store) leaderWithID() (raft.ServerAddress, raft.ServerID) {
 	return s.raft.LeaderWithID()
 }
 
-// stallAwareLayer is the raft.StreamLayer of a server. Silencing connections rather than calls also covers Raft's
-// pipelines, whose empty appends count as contact.
+// stallAwareLayer is the raft.StreamLayer of a server. Silencing its connections covers every kind of request.
 type stallAwareLayer struct {
 	*transport
 	store *Store
