@@ -136,7 +136,10 @@ func serverProblem(host *Host, left, servers int) api.Problem {
 		Hint: "start host " + host.Name + " or its pgctl daemon; if both run, let UDP pass to the gossip port; " +
 			"if it is lost, add another host and remove this one",
 	}
-	switch {
+	switch disk := host.Status.DiskFaults.OfDaemon(); {
+	case disk.State != "":
+		p.Reason = disk.Describe(host.Name)
+		p.Hint = disk.Fix(host.Name)
 	case host.Status.LinkIsFaulty():
 		p.Reason = host.Status.DescribeLink(host.Name)
 		p.Hint = linkHint

@@ -108,6 +108,10 @@ func TestInstallationStatus(t *testing.T) {
 			func(v *health.Installation) { v.Hosts[2].RaftSilence = time.Minute },
 			api.LevelDegraded, "raft-server-unreachable", "has not answered the Raft leader",
 		},
+		"stalled disk": {func(v *health.Installation) {
+			v.Hosts[2].RaftSilence = time.Minute
+			v.Hosts[2].Status.DiskFaults = model.DiskFaults{{State: model.DiskStalled}}
+		}, api.LevelDegraded, "raft-server-unreachable", "the disk of host c has stalled"},
 		"two dead servers": {func(v *health.Installation) {
 			v.Hosts[1].Status = silent
 			v.Hosts[2].Status = silent
