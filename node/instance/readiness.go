@@ -37,7 +37,8 @@ const (
 
 var (
 	// needReadinessInputs is for the evidence of a change, which costs a few system calls and nothing in PostgreSQL.
-	needReadinessInputs = ha.Need{Subject: ha.Untraced, Within: 5 * time.Second}
+	// The loss of a route is an outage, whose beginning is only known as closely as this.
+	needReadinessInputs = ha.Need{Subject: ha.Untraced, Within: 3 * time.Second}
 	// needTrial is for the changes that leave no such evidence.
 	needTrial = ha.Need{Subject: ha.Untraced, Within: 30 * ha.AuditInterval}
 )
