@@ -84,14 +84,14 @@ func (a *aging) setUp(ctx context.Context) error {
 }
 
 // adoptedManifest returns the manifest of the adopted cluster as its team would change it: pgctl manages the
-// application's role and a virtual IP, and its backups replace pgBackRest, which new hosts lack. A slot
+// application's role, the superuser and a virtual IP, and its backups replace pgBackRest, which new hosts lack. A slot
 // that nobody reads goes.
 func (a *aging) adoptedManifest(ctx context.Context) (string, error) {
 	exported, err := a.env.pgctl(ctx, "manifest", "export")
 	if err != nil {
 		return "", err
 	}
-	const patch = `spec: {users: {%s: []}, databases: {%s: %[1]s}, enableMasterLoadBalancer: true,
+	const patch = `spec: {users: {%s: [], postgres: [superuser]}, databases: {%s: %[1]s}, enableMasterLoadBalancer: true,
   pgctl: {archiveCommand: null, backup: %[3]s}, postgresql: {parameters: %s}, patroni: {slots: null}}`
 	backups := fmt.Sprintf(shortBackups, 0)
 	edited, err := harness.PatchYAML([]byte(exported), fmt.Appendf(nil, patch, user, database, backups, shortWAL))

@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	resolverAddress = "127.0.0.1:53" // in the client network
-	haproxyAddress  = "127.0.0.1:5000"
+	resolverAddress = "127.0.0.1:53"   // in the client network
+	haproxyAddress  = "127.0.0.1:5010" // a second HAProxy would silently share the port of the one before Patroni
 	dnsPort         = "7453"
 )
 

@@ -20,7 +20,7 @@ var (
 	// allLost includes the steps of a start, since the hosts return as part of the fault.
 	allLost = codes{
 		"quorum-lost", "primary-unavailable", "commits-blocked", "election-running", "election-blocked",
-		"promotion-running", "primary-closed", "primary-unresponsive",
+		"promotion-running", "primary-closed", "primary-unresponsive", "comparison-running",
 	}
 )
 

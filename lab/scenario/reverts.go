@@ -22,7 +22,7 @@ const (
 // revertCauses includes the steps of a start, like allLost.
 var revertCauses = slices.Concat(allLost, promise.RevertCodes, codes{
 	"failover-paused", "primary-unknown", "primary-unconfirmed", "restore-pending", "restore-stopping", "cluster-creating",
-	"cluster-opening", "comparison-running", "health-unknown",
+	"cluster-opening", "health-unknown",
 })
 
 // A seat names a host by the instance that it has at the snapshot: 0 is that of the primary, 1 and 2 of the standbys.
