@@ -29,7 +29,7 @@ func nearlyFillDisks(ctx context.Context, r *run) error {
 	disk := "disk /var/lib/pgctl on " + r.before.primary.host.Name + " is 9"
 	return errors.Join(
 		r.waitForOutput(ctx, []string{"status"}, "degraded", disk, cause),
-		r.waitForOutput(ctx, []string{"doctor"}, "not healthy: disk-low", "see pgctl status"),
+		r.waitForOutput(ctx, []string{"doctor"}, "disk /var/lib/pgctl on ", cause), // of the first instance
 		r.waitForOutput(ctx, []string{"cluster", "advise", r.cluster}, disk, cause),
 		r.waitForOutput(ctx, []string{"host", "list"}, "MiB 9"),
 		r.waitForOutput(ctx, []string{"host", "show", r.before.primary.host.Name}, cause, "data", "pgctl's reserve"),

@@ -78,18 +78,22 @@ func healthProblem(c cluster) (message, fix string) {
 		return "no standby can take over", `set spec.numberOfInstances to 3, or add the annotation ` +
 			productionAnnotation + `: "false"`
 	case c.status.Health != api.LevelHealthy || c.status.NoHeartbeats:
-		return "not healthy: " + firstCode(c.status), "see pgctl status CLUSTER"
+		return describeUnhealthy(c)
 	case !slices.ContainsFunc(c.instances, c.canTakeOver):
 		return "every standby has noFailover or replayDelay", "change spec.pgctl.instances, or add an instance"
 	}
 	return "", ""
 }
 
-func firstCode(status api.ClusterStatus) string {
-	if len(status.Problems) == 0 {
-		return string(status.Health)
+// describeUnhealthy has only the code in the message, so that clusters with the same problem share a check. Its fix
+// quotes the first of them.
+func describeUnhealthy(c cluster) (message, fix string) {
+	if len(c.status.Problems) == 0 {
+		return "not healthy: " + string(c.status.Health), "see pgctl status CLUSTER"
 	}
-	return string(status.Problems[0].Code)
+
+	p := c.status.Problems[0]
+	return "not healthy: " + string(p.Code), "see pgctl status " + c.Name + ", which says: " + failFor(p).Message
 }
 
 func (c cluster) canTakeOver(i model.Instance) bool {

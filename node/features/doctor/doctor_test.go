@@ -202,3 +202,17 @@ func TestClustersWithoutAlerts(t *testing.T) {
 func problem(code model.ProblemCode) []api.Problem {
 	return []api.Problem{{Code: code, Message: "it is broken", Hint: "repair it"}}
 }
+
+func TestUnhealthyClustersShareACheck(t *testing.T) {
+	v := ready()
+	v.clusters[0].status.Health = api.LevelDegraded
+	v.clusters[0].status.Problems = []api.Problem{{Code: "disk-low", Message: "disk /a is full", Reason: "WAL 9 GiB"}}
+	other := v.clusters[0]
+	other.Cluster = &model.Cluster{Name: "wiki", Spec: other.Spec}
+	other.status.Problems = []api.Problem{{Code: "disk-low", Message: "disk /b is full"}}
+
+	got := v.reviewClusters([]cluster{v.clusters[0], other})[0]
+	if len(got.Clusters) != 2 || got.Fix != "see pgctl status shop, which says: disk /a is full: WAL 9 GiB" {
+		t.Errorf("got %+v", got)
+	}
+}
