@@ -14,7 +14,7 @@ const (
 	rejoinLimit   = 30 * time.Second // from its promotion until all standbys are synchronous again
 	restartLimit  = time.Minute      // for each instance of a rolling restart
 	changeLimit   = 30 * time.Second // until a change is in effect, or its restart or copy has begun
-	admitLimit    = 5 * time.Second  // until the primary lets an added standby connect
+	admitLimit    = 10 * time.Second // until an added standby is admitted, and its copy has outlasted the refused one
 )
 
 // handoverEffects are the problems that every switchover causes for a moment.
