@@ -320,6 +320,8 @@ type LiveStatus struct {
 	AppliedRevision uint64            `json:"appliedRevision,omitempty"` // spec revision in effect
 	GuardArmed      bool              `json:"guardArmed,omitempty"`      // the guard stops it when its lease expires
 	FailsafePrimary model.Incarnation `json:"failsafePrimary,omitempty"` // primary whose failsafe check includes it
+	// Epoch is that of the leadership which the instance follows. It may be ahead of a reader's copy of the store.
+	Epoch model.Epoch `json:"-"`
 	// PortError says which hosts cannot open a connection to the instance's port, if none that tried could.
 	PortError string `json:"portError,omitempty"`
 	// Readiness is what the instance has found when it last tried its next steps.

@@ -210,6 +210,7 @@ func liveStatus(received node.InstanceReport, primaryLSN model.LSN) api.LiveStat
 		Incarnation:     r.Incarnation,
 		AgeMs:           received.Age.Milliseconds(),
 		Open:            r.AdmitsClients(),
+		Epoch:           r.Epoch,
 		Timeline:        end.Timeline,
 		LSN:             end.LSN,
 		Missing:         r.Missing,

@@ -79,3 +79,14 @@ func TestChangeIsActivityUntilItIsStuck(t *testing.T) {
 		}
 	}
 }
+
+// The store is read before the heartbeats, and a switchover can begin in between.
+func TestStandbyAheadOfTheViewIsNoProblem(t *testing.T) {
+	v := healthtest.Healthy(3)
+	v.Live[2].Streaming = false
+	v.Live[2].Epoch = v.Leadership.Epoch + 1
+
+	if got := healthtest.Status(t, v); got.Health != api.LevelHealthy {
+		t.Errorf("got %+v", got)
+	}
+}

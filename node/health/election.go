@@ -181,6 +181,8 @@ func (h *Check) checkStandby(i *model.Instance) {
 		p.Message = i.Name + " is not responding"
 		p.Reason = "new connections get no answer"
 		p.Hint = "look for stopped or hung processes of PostgreSQL on host " + i.Host
+	case live.Epoch > h.Leadership.Epoch: // it takes part in a switchover or election that this view does not have yet
+		return
 	case h.Leadership.Phase == model.Steady && !live.Streaming && !h.Unreachable(h.Leadership.Primary):
 		p.Code = codeStandbyNotStreaming
 		p.Message = i.Name + " is not streaming from the primary"
