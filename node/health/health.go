@@ -369,7 +369,7 @@ func (h *Check) checkPrimary(primary *model.Instance) {
 		p.Code = codePrimaryUnguarded
 		p.Message = "no guard is watching primary " + primary.Name
 		p.Reason = live.GuardError + "; if the daemon hangs, PostgreSQL is not stopped when its lease expires"
-		p.Hint = "start pgctl-guard on host " + primary.Host
+		p.Hint = "restart pgctl-guard on host " + primary.Host
 		p.Concern = api.ConcernOther
 	default:
 		return

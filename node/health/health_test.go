@@ -45,7 +45,7 @@ func TestHealth(t *testing.T) {
 			useLeaseMode(v)
 			v.Live[0].GuardError = "the guard has been silent for 7s"
 		}, api.LevelDegraded, []string{
-			"no guard is watching primary shop-1", "silent for 7s", "start pgctl-guard on host db1",
+			"no guard is watching primary shop-1", "silent for 7s", "restart pgctl-guard on host db1",
 		}, "shop-1 on host db1"},
 		{"asynchronous, the primary is lost", 2, func(v *health.View) {
 			useLeaseMode(v)

@@ -263,7 +263,7 @@ func (d *Deadlines) CheckAlive() error {
 	switch age := d.clock() - at; {
 	case at == 0:
 		return model.Errorf(model.CodeUnavailable, "no guard has run since boot").
-			WithHint("systemctl start pgctl-guard")
+			WithHint("systemctl restart pgctl-guard")
 	case age > HeartbeatTimeout:
 		return model.Errorf(model.CodeUnavailable, "no heartbeat from the guard for %s", age.Round(PollInterval)).
 			WithHint("systemctl status pgctl-guard")

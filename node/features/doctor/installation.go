@@ -120,7 +120,7 @@ func (v *view) checkHosts() api.Check {
 		switch {
 		case h.Unguarded:
 			return fail("the guard is not running on host "+h.Name+", so nothing stops a primary there if the daemon hangs",
-				"run pgctl up, or on that host: systemctl enable --now pgctl-guard")
+				"on that host: systemctl enable pgctl-guard && systemctl restart pgctl-guard")
 		case len(h.ClosedPAM) > 0:
 			return fail("PostgreSQL cannot read the PAM module on host "+h.Name+", so logins with a token fail there",
 				"run pgctl up, or on that host: chmod go+rX "+strings.Join(h.ClosedPAM, " "))
