@@ -25,7 +25,10 @@ func nearlyFillDisks(ctx context.Context, r *run) error {
 		return err
 	}
 
-	const cause = "files that are not pgctl's 7"
+	cause := "files that are not pgctl's"
+	if !r.permanent { // otherwise the past has left an unknown amount of room for them
+		cause += " 7"
+	}
 	disk := "disk /var/lib/pgctl on " + r.before.primary.host.Name + " is 9"
 	return errors.Join(
 		r.waitForOutput(ctx, []string{"status"}, "degraded", disk, cause),

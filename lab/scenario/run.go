@@ -339,12 +339,31 @@ func (r *run) endFault(ctx context.Context) error {
 		}
 	}
 
-	for _, wait := range []func(context.Context) error{r.waitForHosts, r.WaitHealthy, r.waitForAgreement} {
+	for _, wait := range []func(context.Context) error{r.waitForHosts, r.waitForRecovery, r.waitForAgreement} {
 		if err := wait(ctx); err != nil {
 			return fmt.Errorf("after healing: %w", err)
 		}
 	}
 	return r.waitForWrites(ctx)
+}
+
+// waitForRecovery is like WaitHealthy. If the fault has hit a scheduled drill, it repeats that as the status advises,
+// since pgctl would do so only after minutes.
+func (r *run) waitForRecovery(ctx context.Context) error {
+	unhealthy := r.WaitHealthy(ctx)
+	if unhealthy == nil {
+		return nil
+	}
+	status, err := r.status(ctx)
+	if err != nil || len(status.Problems) != 1 || status.Problems[0].Code != "drill-failed" {
+		return unhealthy
+	}
+
+	r.logf("repeating the drill that has failed: %s", status.Problems[0].Reason)
+	if err := r.admin(ctx, "backup", "verify", r.cluster); err != nil {
+		return err
+	}
+	return r.WaitHealthy(ctx)
 }
 
 // verify checks the measurements against the scenario's expectations.
