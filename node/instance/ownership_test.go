@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/pgctl/pgctl/node/ha"
+	"github.com/pgctl/pgctl/postgres/control"
 )
 
 // A database superuser can run any command as PostgreSQL's OS user. Editing the state could retract a promise.
@@ -62,5 +63,20 @@ func TestPipesInDataDirectoryDoNotBlock(t *testing.T) {
 	}
 	if ok, err := s.pg.Exists(""); ok || err == nil {
 		t.Errorf("the data directory is usable: %v, %v", ok, err)
+	}
+}
+
+// A power loss during a rewind can leave an empty marker. Such a directory must not stay for good.
+func TestInterruptedRewindLeavesOwnData(t *testing.T) {
+	b := newFixture(t)
+	s := b.start(false)
+	janitor := &Janitor{Deps: b.deps}
+	b.must(os.Truncate(filepath.Join(s.pg.PGData(), control.MarkerName), 0))
+
+	if janitor.hasOwnData(s.pg.Dir(), ha.Local{}) {
+		t.Error("an empty marker counts as pgctl's without a rewind")
+	}
+	if !janitor.hasOwnData(s.pg.Dir(), ha.Local{RewindEpoch: 2}) {
+		t.Error("the directory counts as foreign")
 	}
 }

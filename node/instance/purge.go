@@ -131,10 +131,17 @@ func (j *Janitor) hasOwnData(dir string, local ha.Local) bool {
 		return true // an interrupted removal has already renamed it
 	}
 
-	marker, err := j.filesOf(dir).ReadFile(filepath.Join(pgdata, "pgctl.incarnation"))
+	marker, err := j.filesOf(dir).ReadFile(filepath.Join(pgdata, control.MarkerName))
+	if err != nil {
+		return false
+	}
+
 	var data struct{ Cluster, SystemID string }
-	return err == nil && json.Unmarshal(marker, &data) == nil &&
-		data.Cluster == local.Cluster && (data.SystemID == local.SystemID || local.SystemID == "") // not registered yet
+	if json.Unmarshal(marker, &data) != nil {
+		return local.RewindEpoch != 0 // pg_rewind empties the marker before it copies that of its source
+	}
+	unregistered := local.SystemID == ""
+	return data.Cluster == local.Cluster && (data.SystemID == local.SystemID || unregistered)
 }
 
 // filesOf returns the file system as the OS user of the incarnation in dir may access it.
