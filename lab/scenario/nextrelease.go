@@ -54,7 +54,11 @@ func (u *rollingUpgrade) begin(ctx context.Context) error {
 	u.oldLevel = known.Hosts[0].Level
 
 	w := workstation{u.Lab}
-	return errors.Join(os.Remove(w.file("bin/pgctl")), os.Symlink(u.binary, w.file("bin/pgctl")), w.cacheBinary(u.binary))
+	err = errors.Join(os.Remove(w.file("bin/pgctl")), os.Symlink(u.binary, w.file("bin/pgctl")), w.cacheBinary(u.binary))
+	if err != nil {
+		return err
+	}
+	return inParallel(u.Lab.Hosts(), u.Lab.Sync) // like an upload, the cached binary must survive a power loss
 }
 
 // hostsByLevel waits until all is healthy, and returns the hosts that are upgraded and the others.
