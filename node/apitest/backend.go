@@ -202,6 +202,7 @@ func (b *Backend) deps() backend.Deps {
 		Log:        log,
 		Store:      b.Store,
 		CaughtUp:   func() bool { return true },
+		Members:    b.members,
 		Controller: controller{b},
 		Live:       heartbeats{b},
 		Peers:      peers,
@@ -210,6 +211,16 @@ func (b *Backend) deps() backend.Deps {
 		Features:   all,
 		Parameters: parameters,
 	}
+}
+
+// members makes a voter of each host that is a server, although the store's own group has only one.
+func (b *Backend) members() (all []raftstore.ServerInfo, err error) {
+	for host := range b.Store.State().Hosts() {
+		if host.Server {
+			all = append(all, raftstore.ServerInfo{Name: host.Name, Voter: true})
+		}
+	}
+	return all, nil
 }
 
 func locateNothing(i model.Instance, _ model.Cluster) (*control.Handle, error) {

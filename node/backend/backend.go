@@ -33,6 +33,8 @@ type Deps struct {
 	Store    *raftstore.Store
 	Started  time.Time   // when the daemon started
 	CaughtUp func() bool // reports whether the local state includes everything committed before Started
+	// Members returns those of the Raft group; see raftstore.Store.Servers.
+	Members func() ([]raftstore.ServerInfo, error)
 
 	Controller Controller
 	Peers      *peer.Client

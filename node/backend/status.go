@@ -25,6 +25,7 @@ import (
 type Reporter struct {
 	Host       string // of this daemon
 	Store      *raftstore.Store
+	Members    func() ([]raftstore.ServerInfo, error) // see Deps.Members
 	Peers      *peer.Client
 	Node       *node.Node
 	HostStatus func() map[string]ha.HostStatus
@@ -36,7 +37,7 @@ type Reporter struct {
 
 func (d *Deps) reporter() Reporter {
 	return Reporter{
-		Host: d.Config.Name, Store: d.Store, Peers: d.Peers, Node: d.Node,
+		Host: d.Config.Name, Store: d.Store, Members: d.Members, Peers: d.Peers, Node: d.Node,
 		HostStatus: d.Live.Hosts, LiveStatus: d.Live.Instances, Features: &d.Features,
 	}
 }
@@ -226,7 +227,7 @@ func (r Reporter) voters() map[string]raftstore.ServerInfo {
 	}
 
 	voters := map[string]raftstore.ServerInfo{}
-	servers, _ := r.Store.Servers() // without them, the hosts' records and heartbeats decide
+	servers, _ := r.Members() // without them, the hosts' records and heartbeats decide
 	for _, s := range servers {
 		if s.Voter {
 			voters[s.Name] = s

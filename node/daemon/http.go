@@ -136,6 +136,7 @@ func (d *daemon) backendDeps() backend.Deps {
 		Store:      d.store,
 		Started:    d.started,
 		CaughtUp:   d.catchUp.isDone,
+		Members:    d.store.Servers,
 		Controller: backend.LeaderController{Store: d.store, Node: d.node, Servers: d.servers},
 		Peers:      d.peers,
 		Servers:    d.servers,

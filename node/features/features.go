@@ -93,7 +93,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 	// What several features share.
 	env.Handover = handover.NewExchange(env.Config.Name, env.Store, env.Peers)
 	reporter := backend.Reporter{
-		Host: env.Config.Name, Store: env.Store, Peers: env.Peers, Node: env.Node,
+		Host: env.Config.Name, Store: env.Store, Members: env.Store.Servers, Peers: env.Peers, Node: env.Node,
 		HostStatus: env.HostStatus, LiveStatus: env.LiveStatus, Features: &all,
 	}
 	storage := volumes.NewManager(env)
