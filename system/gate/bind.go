@@ -111,7 +111,13 @@ func attach(cgroup *os.File, program []instruction, hook uint32) error {
 	}
 	copy(load.name[:], "pgctl_ports")
 
-	fd, _, errno := unix.Syscall(unix.SYS_BPF, unix.BPF_PROG_LOAD, uintptr(unsafe.Pointer(&load)), unsafe.Sizeof(load))
+	// The kernel's verifier gives up with EAGAIN when a signal is pending, such as one with which Go preempts.
+	const attempts = 100
+	var fd uintptr
+	errno := unix.EAGAIN
+	for n := 0; n < attempts && errno == unix.EAGAIN; n++ {
+		fd, _, errno = unix.Syscall(unix.SYS_BPF, unix.BPF_PROG_LOAD, uintptr(unsafe.Pointer(&load)), unsafe.Sizeof(load))
+	}
 	if errno != 0 {
 		return fmt.Errorf("load a BPF program: %w", errno)
 	}
