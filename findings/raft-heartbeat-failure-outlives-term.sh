@@ -89,7 +89,9 @@ func main() {
 		must(err)
 		nodes = append(nodes, node)
 	}
-	a, b, c := nodes[0], nodes[1], nodes[2]
+	a := nodes[0]
+	b := nodes[1]
+	c := nodes[2]
 	must(a.BootstrapCluster(members).Error())
 	<-a.LeaderCh()
 	must(a.Barrier(0).Error())
