@@ -66,12 +66,13 @@ func compress(binary []byte) ([]byte, error) {
 	return compressed.Bytes(), err
 }
 
-// Upload copies the binary to the host's cache unless it is already there. The file is verified and synced before it
+// Upload copies the binary to the host's cache unless it is there and intact. The file is verified and synced before it
 // gets its final name, so an interrupted upload is never executed. A failed transfer is CodeUnavailable, and may be
 // repeated. A cache from which no program can run is CodeRefused.
 func (r *Remote) Upload(ctx context.Context, b *Binary) error {
 	path := fmt.Sprintf(cachePathFormat, b.Sum)
-	if _, err := r.Run(ctx, "test -x "+path, nil); err == nil {
+	isIntact := fmt.Sprintf(`test -x %[1]s && echo "%[2]s  %[1]s" | sha256sum -c --status`, path, b.Sum)
+	if _, err := r.Run(ctx, isIntact, nil); err == nil {
 		return nil
 	}
 

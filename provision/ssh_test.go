@@ -202,9 +202,6 @@ func TestUpload(t *testing.T) {
 	}
 	defer remote.Close()
 	binary := provision.NewBinary([]byte("#!/bin/sh\necho '{\"unreachable\":{\"tcp a\":\"b\"}}'; cat >/dev/null\n"))
-	if err != nil {
-		t.Fatal(err)
-	}
 	broken := *binary
 	broken.Sum = strings.Repeat("0", 64)
 	if err := remote.Upload(t.Context(), &broken); err == nil {
@@ -217,6 +214,16 @@ func TestUpload(t *testing.T) {
 	}
 	found, err := filepath.Glob(filepath.Join(s.home, ".cache/pgctl/pgctl-*"))
 	if err != nil || len(found) != 2 || !strings.HasSuffix(found[0], ".new") {
-		t.Errorf("%q, %v", found, err)
+		t.Fatalf("%q, %v", found, err)
+	}
+
+	if err := os.Truncate(found[1], 0); err != nil {
+		t.Fatal(err)
+	}
+	if err := remote.Upload(t.Context(), binary); err != nil {
+		t.Fatal(err)
+	}
+	if info, err := os.Stat(found[1]); err != nil || info.Size() == 0 {
+		t.Errorf("a damaged binary stayed in the cache: %v", err)
 	}
 }
