@@ -259,7 +259,8 @@ func (o *observer) describeStandby(obs *node.Observation, seen control.Observati
 		obs.Upstream = "none before a restart"
 	}
 
-	if obs.Receiver == "" && obs.Upstream != "" {
+	// After a failover, the last error is that of the former primary.
+	if obs.Receiver == "" && obs.Upstream != "" && obs.UpstreamAddress == st.settings.probedUpstream {
 		obs.Details.UpstreamError = st.settings.upstreamError
 		obs.Details.UpstreamUnreachable = st.settings.upstreamUnreachable
 		obs.Detail = cmp.Or(obs.Detail, st.settings.upstreamError)

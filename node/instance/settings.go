@@ -26,6 +26,7 @@ type settingsStatus struct {
 	limitsRaised        bool     // a standby has higher limits than declared, to match its primary
 	upstreamUnreachable bool     // see model.InstanceDetails
 	upstreamError       string   // see model.InstanceDetails.UpstreamError
+	probedUpstream      string   // the address of which upstreamError is
 	rolesError          string   // see model.InstanceDetails
 	vacuumBlocker       string   // replication slot that holds back VACUUM
 	passwords           uint64   // see model.InstanceDetails.AppliedPasswords

@@ -63,13 +63,13 @@ func (m *slotManager) checkUpstream(ctx context.Context, task node.Task) error {
 	m.disconnected = task.View.Leadership.Phase == model.Steady && observed.UpstreamAddress != "" &&
 		observed.Receiver == ""
 	if !wasDisconnected || !m.disconnected {
-		m.recordUpstreamError(nil)
+		m.recordUpstreamError("", nil)
 		return nil
 	}
 
 	probe := m.pg.Upstream(observed.UpstreamAddress, task.Cluster.Status.Port, "pgctl-probe")
 	err := control.CheckUpstream(ctx, probe)
-	m.recordUpstreamError(err)
+	m.recordUpstreamError(observed.UpstreamAddress, err)
 	if errors.Is(err, syscall.ETIMEDOUT) {
 		return nil
 	}
@@ -80,12 +80,13 @@ func (m *slotManager) checkUpstream(ctx context.Context, task node.Task) error {
 	return nil
 }
 
-func (m *slotManager) recordUpstreamError(err error) {
+func (m *slotManager) recordUpstreamError(address string, err error) {
 	text := ""
 	if err != nil {
 		text = fmt.Sprintf("%.200s", untrusted.Line(err.Error()))
 	}
 	m.state.locked(func(st *protocolState) {
+		st.settings.probedUpstream = address
 		st.settings.upstreamError = text
 		st.settings.upstreamUnreachable = control.IsUnreachable(err)
 	})
