@@ -1,6 +1,7 @@
 package instance
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -21,6 +22,8 @@ import (
 const (
 	// headroomInterval is the least time between two measurements. They begin only with an observation.
 	headroomInterval = 800 * time.Millisecond
+	// recentMeasurements is how many must find a free connection before new clients count as served again.
+	recentMeasurements = 5
 	// headroomRetryDelay is added after one that has failed.
 	headroomRetryDelay = 2 * time.Second
 	// oomKillShown is how long an instance still reports an OOM kill once it is open again.
@@ -44,10 +47,10 @@ type headroomMonitor struct {
 	announcedAt map[model.EventKind]time.Duration
 
 	mu         sync.Mutex
-	previous   model.Shortages // as measured
-	shortages  model.Shortages // as reported
-	usage      usage           // at the last observation of a running PostgreSQL
-	lowest     int             // see control.Headroom.LowestLimit
+	recent     []model.Shortages // as measured, oldest first
+	shortages  model.Shortages   // as reported
+	usage      usage             // at the last observation of a running PostgreSQL
+	lowest     int               // see control.Headroom.LowestLimit
 	due        bool
 	measuredAt time.Duration
 	memoryAt   time.Duration // of the last look at the memory alone
@@ -220,10 +223,11 @@ func (m *headroomMonitor) measure(ctx context.Context) (model.Shortages, error) 
 
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	reported := smooth(m.previous, measured)
+	reported := smooth(m.recent, measured)
 	reported.OOMKill = m.shortages.OOMKill
 	m.shortages = reported
-	m.previous = measured
+	m.recent = append(m.recent, measured)
+	m.recent = m.recent[max(len(m.recent)-recentMeasurements, 0):]
 	m.lowest = headroom.LowestLimit
 
 	m.oomKills = [2]int64{m.oomKills[1], kills}
@@ -260,11 +264,21 @@ func findShortages(spec *model.ClusterSpec, h control.Headroom, memory model.Mem
 	return found
 }
 
-// smooth returns what to report after two measurements. A single peak is no reason to warn, and a connection that is
-// free for a moment does not end an outage.
-func smooth(previous, current model.Shortages) model.Shortages {
+// smooth returns what to report after the recent measurements and the current one. A single peak is no reason to warn.
+// A connection that seems free for a moment does not end an outage: pg_stat_activity lacks the clients that are still
+// logging in, although they hold one.
+func smooth(recent []model.Shortages, current model.Shortages) model.Shortages {
+	var previous model.Shortages
+	var exhausted model.ConnectionUse
+	for _, measured := range recent {
+		previous = measured
+		if measured.Connections.Exhausted() {
+			exhausted = measured.Connections
+		}
+	}
+
 	if current.Connections.Low() && !current.Connections.Exhausted() {
-		current.Connections = previous.Connections
+		current.Connections = cmp.Or(exhausted, previous.Connections)
 	}
 	if !previous.Memory.Low() {
 		current.Memory = model.MemoryUse{}
