@@ -72,8 +72,8 @@ func (o *Observer) addRenewal(renewals map[string]grant, i model.Instance, epoch
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	h := o.tracker.Hosts()[i.Host]
-	if h == nil || o.tracker.Now()-h.ReportedAt[i.Name] > ha.ContactTimeout ||
-		h.Reports[i.Name].Incarnation != i.Incarnation || h.Reports[i.Name].Epoch != epoch {
+	report, age := o.tracker.Report(i.Host, i.Name, 0)
+	if h == nil || age > ha.ContactTimeout || report.Incarnation != i.Incarnation || report.Epoch != epoch {
 		return
 	}
 

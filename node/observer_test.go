@@ -51,6 +51,9 @@ func TestReportAgeExcludesObserverPauses(t *testing.T) {
 	if o.becomeLeader(); ageOf(o, "one", "shop-0") > ha.ContactTimeout-ha.HeartbeatInterval {
 		t.Fatalf("age after a Raft election leaves no time for a heartbeat: %s", ageOf(o, "one", "shop-0"))
 	}
+	if heard, _ := o.Report("one", "shop-0"); heard.Age != before+ha.TickInterval {
+		t.Errorf("after a Raft election, the status takes the report for %s old", heard.Age)
+	}
 }
 
 func TestReportAgeIsPerInstance(t *testing.T) {

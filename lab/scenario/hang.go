@@ -3,6 +3,7 @@ package scenario
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/pgctl/pgctl/lab/hosts"
@@ -28,8 +29,9 @@ func hangScenarios() []Scenario {
 			fault: crashStandbys,
 		},
 		{
-			Name: "all processes of the primary's host frozen", MaxGap: 30 * time.Second, causes: primaryLost,
-			fault: freezeProcesses,
+			Name: "all processes of the primary's host frozen", MaxGap: 30 * time.Second, fault: freezeProcesses,
+			// The election begins after 10 s, just when H1 does.
+			causes: slices.Concat(primaryLost, codes{"election-running", "promotion-running"}),
 		},
 	}
 }

@@ -14,11 +14,12 @@ type HeartbeatTracker struct {
 	// HostTimeout is the silence after which a host is unreachable: the setting failover.host_timeout.
 	HostTimeout time.Duration
 
-	now      time.Duration // observer time
-	lastTick time.Duration // host clock at the last tick; zero before the first
-	hosts    map[string]*HostHeartbeat
-	names    []string // see SetHosts
-	evidence map[string]*hostEvidence
+	now       time.Duration // observer time
+	lastTick  time.Duration // host clock at the last tick; zero before the first
+	graceFrom time.Duration // failover decisions count no report as older; see BecomeLeader
+	hosts     map[string]*HostHeartbeat
+	names     []string // see SetHosts
+	evidence  map[string]*hostEvidence
 }
 
 // HostHeartbeat is the heartbeat state of one host. All times are in observer time.
@@ -65,12 +66,7 @@ func (h *HeartbeatTracker) Tick(clock time.Duration) (late bool) {
 // primary that failed together with the previous Raft leader is replaced promptly. But it may have been cut off itself,
 // so every report gets the time for another heartbeat, and checkers are asked again.
 func (h *HeartbeatTracker) BecomeLeader() {
-	since := h.now - (ContactTimeout - HeartbeatInterval)
-	for _, host := range h.hosts {
-		for instance, at := range host.ReportedAt {
-			host.ReportedAt[instance] = max(at, since)
-		}
-	}
+	h.graceFrom = h.now - (ContactTimeout - HeartbeatInterval)
 	for _, e := range h.evidence {
 		e.due, e.checkers = max(e.due, h.now-h.HostTimeout), nil
 		for checker, at := range e.askAt {
@@ -128,11 +124,12 @@ func (h *HeartbeatTracker) Record(host string, sequence uint64, reports []Report
 	return changed, newHost
 }
 
-// Report returns the latest report of an instance and its age. If there is none, the age counts from since.
+// Report returns the latest report of an instance and its age for failover decisions, which BecomeLeader reduces. If
+// there is none, the age counts from since.
 func (h *HeartbeatTracker) Report(host, instance string, since time.Duration) (Report, time.Duration) {
 	if from := h.hosts[host]; from != nil {
 		if at, known := from.ReportedAt[instance]; known {
-			return from.Reports[instance], h.now - at
+			return from.Reports[instance], h.now - max(at, h.graceFrom)
 		}
 	}
 	return Report{}, h.now - since

@@ -36,6 +36,8 @@ type sample struct {
 	// cause is the first problem of a cluster that is down.
 	cause   api.Problem
 	planned bool // work that stops the primary is running
+	// preparing is true while the primary is still open for a switchover. The status then omits its faults.
+	preparing bool
 	// doubt is how long the primary has been silent, or something has been waiting for it. A fault is older by that
 	// much than the status which shows it.
 	doubt time.Duration
@@ -68,6 +70,11 @@ type notice struct {
 func (m *meter) add(s sample) *notice {
 	newPrimary := s.epoch != m.epoch // a whole failover fits between two samples
 	m.epoch = s.epoch
+	if o := m.outage; s.preparing && o != nil && o.ended == 0 {
+		s.down = true
+		s.cause = o.cause
+	}
+
 	if m.servedAt != 0 && (s.down || newPrimary) {
 		m.extend(s, newPrimary)
 	}

@@ -14,6 +14,7 @@ import (
 //	.  clients are served
 //	?  the cluster is not down, but the primary has shown no life since the last "." or "D"
 //	D  the cluster is down
+//	p  a switchover is being prepared
 //	N  clients are served by a new primary
 func TestMeter(t *testing.T) {
 	for name, test := range map[string]struct {
@@ -26,6 +27,8 @@ func TestMeter(t *testing.T) {
 		"blocked after the opening":  {"..DD????DD...", []string{"outage.ended 4300"}},
 		"two outages":                {"..DDDD..DDDDD..", []string{"outage.ended 2300", "outage.ended 2800"}},
 		"a switchover":               {"..DN...", nil},
+		"a long preparation":         {"..ppppppppDN...", nil},
+		"a switchover as the remedy": {"..DDDDppppDN...", []string{"outage.ended 4800"}},
 		"a daemon restarts":          {"..????????????D...", nil},
 		"the beginning is unknown":   {"DDDDDDDDDDDD...", nil},
 	} {
@@ -35,6 +38,7 @@ func TestMeter(t *testing.T) {
 		for _, letter := range test.script {
 			s.at += busyInterval
 			s.down = letter == 'D'
+			s.preparing = letter == 'p'
 			s.doubt += busyInterval
 			if letter != '?' {
 				s.doubt = 0

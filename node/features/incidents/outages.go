@@ -63,7 +63,7 @@ type watcher struct {
 // watched is what a server remembers about one cluster.
 type watched struct {
 	meter
-	received   model.LSN     // the furthest WAL that any instance has reported
+	received   model.LSN     // the furthest WAL that any standby has reported
 	receivedAt time.Duration // when that last changed
 }
 
@@ -120,11 +120,11 @@ func (w *watcher) regainSight(state *raftstore.State) {
 }
 
 // listen takes what the primaries that still reach a blind server report.
-func (w *watcher) listen(state *raftstore.State, hosts map[string]ha.HostStatus, now time.Duration) {
+func (w *watcher) listen(state *raftstore.State, now time.Duration) {
 	for c := range state.Clusters() {
 		if u := w.unseen[c.ID]; u != nil {
 			l, _ := state.Leadership(c.Name)
-			u.hear(currentReports(w.env.LiveStatus(c.Name), hosts), l.Rule.Primary, now)
+			u.hear(currentReports(w.env.LiveStatus(c.Name)), l.Rule.Primary, now)
 		}
 	}
 }
@@ -133,7 +133,7 @@ func (w *watcher) sampleAll(state *raftstore.State, now time.Duration) {
 	hosts := w.env.HostStatus()
 	if !w.env.IsCaughtUp() || w.env.Store.Age() > blindAfter || len(backend.SilentMajority(state, hosts)) > 0 {
 		w.loseSight()
-		w.listen(state, hosts, now)
+		w.listen(state, now)
 		return
 	}
 
@@ -157,7 +157,7 @@ func (w *watcher) sampleAll(state *raftstore.State, now time.Duration) {
 		s.at = now
 		s.index = state.Index()
 		if u := estimates[c.ID]; u != nil && w.env.Store.IsLeader() {
-			if s.down || l.Phase != model.Steady || !showService(currentReports(live, hosts)) {
+			if s.down || l.Phase != model.Steady || !showService(currentReports(live)) {
 				w.unseen[c.ID] = u
 				w.ongoing = true
 				continue
@@ -172,7 +172,7 @@ func (w *watcher) sampleAll(state *raftstore.State, now time.Duration) {
 		w.clusters[c.ID] = cluster
 		cluster.stillServed(w.calmAt - ha.HeartbeatInterval)
 
-		s.doubt = cluster.doubt(live, l.Rule.Primary, hosts, now)
+		s.doubt = cluster.doubt(live, l.Rule.Primary, now)
 		due := cluster.add(s)
 		if due != nil {
 			due.event.Cluster = c.Name
@@ -202,8 +202,8 @@ func sampleOf(status api.ClusterStatus, l *model.Leadership, live []api.LiveStat
 	}
 
 	isOpenPrimary := func(i api.LiveStatus) bool { return i.Role == api.RolePrimary && i.Open }
-	preparing := l.Phase == model.Recruiting && slices.ContainsFunc(live, isOpenPrimary)
-	if !preparing && len(status.Activity) > 0 && status.Activity[0].Level == api.LevelDown {
+	s.preparing = l.Phase == model.Recruiting && slices.ContainsFunc(live, isOpenPrimary)
+	if !s.preparing && len(status.Activity) > 0 && status.Activity[0].Level == api.LevelDown {
 		s.down = true
 		s.cause = status.Activity[0]
 		s.planned = true
@@ -217,15 +217,14 @@ func stopsPrimary(op model.Operation) bool {
 }
 
 // doubt returns sample.doubt.
-func (w *watched) doubt(
-	all []api.LiveStatus, primary model.Incarnation, hosts map[string]ha.HostStatus, now time.Duration,
-) time.Duration {
+func (w *watched) doubt(all []api.LiveStatus, primary model.Incarnation, now time.Duration) time.Duration {
 	var live api.LiveStatus
 	var received model.LSN
 	for _, l := range all {
-		received = max(received, l.LSN)
 		if l.Incarnation == primary {
 			live = l
+		} else {
+			received = max(received, l.LSN)
 		}
 	}
 	if received != w.received && w.received != 0 {
@@ -233,9 +232,8 @@ func (w *watched) doubt(
 	}
 	w.received = received
 
-	// A new Raft leader resets the ages of reports, but not those of hosts. WAL that still reaches the standbys shows
-	// that only the daemon is silent.
-	silence := max(time.Duration(live.AgeMs)*time.Millisecond, hosts[live.Host].Age)
+	// WAL that still reaches the standbys shows that only the daemon is silent.
+	silence := time.Duration(live.AgeMs) * time.Millisecond
 	if silence > api.HeartbeatTimeout {
 		return min(silence, now-w.receivedAt)
 	}

@@ -12,7 +12,6 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/service"
 )
 
@@ -70,10 +69,10 @@ func commits(l api.LiveStatus) bool {
 		l.StalledMs < model.BlockedAfter.Milliseconds()
 }
 
-// currentReports leaves out those of silent hosts. A new Raft leader resets the ages of reports, but not of hosts.
-func currentReports(all []api.LiveStatus, hosts map[string]ha.HostStatus) []api.LiveStatus {
+// currentReports leaves out those of silent hosts.
+func currentReports(all []api.LiveStatus) []api.LiveStatus {
 	return slices.DeleteFunc(slices.Clone(all), func(l api.LiveStatus) bool {
-		return max(time.Duration(l.AgeMs)*time.Millisecond, hosts[l.Host].Age) > api.HeartbeatTimeout
+		return time.Duration(l.AgeMs)*time.Millisecond > api.HeartbeatTimeout
 	})
 }
 
