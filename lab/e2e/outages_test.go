@@ -74,6 +74,7 @@ func TestUnseenOutage(t *testing.T) {
 	all := []string{"dev-1", "dev-2", "dev-3", "dev-4"}
 	interrupt := func(stop func(host string), hosts ...string) (began time.Time) {
 		began = time.Now()
+		freeze(t, hosts...) // or the last of them could witness the loss of the first
 		for _, host := range hosts {
 			stop(host)
 		}

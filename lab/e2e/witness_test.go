@@ -68,6 +68,18 @@ func (s *backupStory) writeAsCopy(promote bool) {
 	}
 }
 
+// awaitQuietWAL waits until the primary has written nothing for longer than a maxDataLoss of 5 s.
+func (s *backupStory) awaitQuietWAL() {
+	s.t.Helper()
+	position := func() string { return s.query(s.superuser(s.name), "pg_current_wal_insert_lsn()") }
+	eventually(s.t, "the primary writes no WAL", func() (bool, string) {
+		before := position()
+		time.Sleep(6 * time.Second)
+		after := position()
+		return after == before, "from " + before + " to " + after
+	})
+}
+
 // runPrinted runs the first command in a text that begins with the given words, and returns its output.
 func runPrinted(t *testing.T, text, words string, options ...string) string {
 	t.Helper()
@@ -188,6 +200,7 @@ func TestCopyArchivesTheSameTimeline(t *testing.T) {
 	s, _, _ := newPairStory(t, "orders")
 	apply(t, withPostgres(t, s.manifest(s.name, 2), "parameters: {autovacuum: 'off'}")) // its commits end the idle time
 	s.awaitBoth(s.commitUpTo(10))
+	s.awaitQuietWAL()
 	s.writeAsCopy(false)
 	s.awaitStatus("both repositories have a second writer", func(api.ClusterStatus) bool {
 		all := s.backups()
