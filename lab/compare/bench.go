@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -247,13 +246,4 @@ func (b *bench) down() error {
 	return b.remove()
 }
 
-func (b *bench) remove() error {
-	lab, err := hosts.Open(b.labName)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	return lab.Down(context.Background(), true)
-}
+func (b *bench) remove() error { return hosts.Remove(context.Background(), b.labName) }

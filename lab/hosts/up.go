@@ -187,6 +187,18 @@ func (l *Lab) stopRouter(ctx context.Context) error {
 	return errors.Join(err, os.Remove(l.file("router.pid")))
 }
 
+// Remove purges the named lab if it exists, even after ctx has ended.
+func Remove(ctx context.Context, name string) error {
+	lab, err := Open(name)
+	if errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return lab.Down(context.WithoutCancel(ctx), true)
+}
+
 // Down powers off all hosts and removes the networks. If purge is set, it also deletes the lab's directory
 // with the hosts' disks. It continues past a host or network that it fails to stop, returns all such errors, and then
 // purges nothing. It may be repeated.

@@ -13,7 +13,7 @@ import (
 // The host list decides what a host is, whatever its own configuration says.
 func TestUpDecidesWhatAHostIs(t *testing.T) {
 	requireFullLab(t)
-	lab, binary := startLab(t, hosts.Config{Name: labName("pgctl-approval"), Sites: []int{2}, Bare: true})
+	lab, binary := startLab(t, hosts.Config{Name: labName("pgctl-kinds"), Sites: []int{2}, Bare: true})
 	createAdmin(t, lab)
 	w := newWorkstation(t, containerTestbed{lab}, binary)
 	all := lab.Hosts()

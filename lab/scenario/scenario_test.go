@@ -3,7 +3,6 @@ package scenario_test
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -73,7 +72,7 @@ func runScenarios(t *testing.T, list []scenario.Scenario, template worker) {
 	defer stop()
 	queue := scenario.NewQueue(list)
 	var workers sync.WaitGroup
-	for n := range labs {
+	for n := range min(labs, len(list)) {
 		w := template
 		w.name = labName("pgctl-test")
 		if n > 0 {
@@ -108,7 +107,7 @@ func (w *worker) work(ctx context.Context, t *testing.T, queue *scenario.Queue) 
 	}
 
 	w.abandonLab()
-	if err := removeLab(ctx, w.name); err != nil {
+	if err := hosts.Remove(ctx, w.name); err != nil {
 		t.Error(err)
 	}
 }
@@ -236,7 +235,7 @@ func startLab(t *testing.T, config hosts.Config) (lab *hosts.Lab, pgctl string) 
 		if os.Getenv("PGCTL_LAB_KEEP") != "" {
 			return
 		}
-		if err := removeLab(t.Context(), config.Name); err != nil {
+		if err := hosts.Remove(t.Context(), config.Name); err != nil {
 			t.Error(err)
 		}
 	})
@@ -265,24 +264,12 @@ func (p labPrograms) boot(ctx context.Context, config hosts.Config, logf func(st
 	if config.Suites == nil {
 		config.Suites = hosts.ParseSuites(os.Getenv("PGCTL_LAB_SUITES"))
 	}
-	if err := removeLab(ctx, config.Name); err != nil {
+	if err := hosts.Remove(ctx, config.Name); err != nil {
 		return nil, err
 	}
 
 	binaries := hosts.Binaries{Pgctl: p.pgctl, Router: []string{p.router, "-name", config.Name, "route"}}
 	return hosts.Up(context.WithoutCancel(ctx), config, binaries, logf)
-}
-
-// removeLab removes the named lab if it exists, even after ctx has ended.
-func removeLab(ctx context.Context, name string) error {
-	lab, err := hosts.Open(name)
-	if errors.Is(err, os.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	return lab.Down(context.WithoutCancel(ctx), true)
 }
 
 // labName returns PGCTL_LAB_NAME, or fallback if it is not set.

@@ -92,10 +92,8 @@ func (r *run) writeAsCopies(ctx context.Context) (timeline model.Timeline, err e
 // cloneLab replaces any clone that an interrupted run has left.
 func (r *run) cloneLab(ctx context.Context) (*hosts.Lab, error) {
 	name := fmt.Sprintf("pgctl-%06x", crc32.ChecksumIEEE([]byte(r.Lab.Name))>>8)
-	if earlier, err := hosts.Open(name); err == nil {
-		if err := earlier.Down(ctx, true); err != nil {
-			return nil, err
-		}
+	if err := hosts.Remove(ctx, name); err != nil {
+		return nil, err
 	}
 	return r.Lab.Clone(ctx, snapshotName, name, []string{r.LabProgram, "-name", name, "route"})
 }

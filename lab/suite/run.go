@@ -21,6 +21,7 @@ import (
 
 	"github.com/pgctl/pgctl/internal/testscope"
 	"github.com/pgctl/pgctl/lab/harness"
+	"github.com/pgctl/pgctl/lab/hosts"
 	"github.com/pgctl/pgctl/lab/scenario"
 )
 
@@ -154,7 +155,8 @@ func (s *Suite) runInTime(ctx context.Context, b batch, total int) error {
 
 	start := time.Now()
 	s.announce("%s: %d of %d tests", b.title(), len(b.tests), total)
-	if err := s.runBatch(ctx, b); err != nil {
+	err := s.runBatch(ctx, b)
+	if err := errors.Join(err, removeLab(ctx, b)); err != nil {
 		return err
 	}
 	s.announce("%s took %s", b.title(), time.Since(start).Round(time.Second))
@@ -209,6 +211,14 @@ func (s *Suite) runBatch(ctx context.Context, b batch) error {
 		return errors.Join(recordErr, fmt.Errorf("go test: %w", err))
 	}
 	return recordErr
+}
+
+// removeLab removes the hosts of a lab test, which cannot do so itself after an interrupt or a timeout.
+func removeLab(ctx context.Context, b batch) error {
+	if b.stage != stageLab || os.Getenv("PGCTL_LAB_KEEP") != "" {
+		return nil
+	}
+	return hosts.Remove(ctx, labNameFor(b.tests[0].Name))
 }
 
 func (s *Suite) goTest(ctx context.Context, b batch) *exec.Cmd {
