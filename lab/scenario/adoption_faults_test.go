@@ -104,7 +104,10 @@ func (p *patroniLab) delayShutdown() {
 	roles := p.awaitPatroni()
 	p.on(roles.async.host, "sh", "-c", refuseStop, patroniDropIns) // fails the step at once
 
+	// Patroni rightly fails over once the leader key has expired, which a busy machine reaches in the lab's 20 s.
 	leader := roles.leader.host
+	p.must(p.callPatroni(leader, http.MethodPatch, "/config", `{"ttl": 60}`, nil))
+
 	p.on(leader, "systemd-run", "--unit=consumer", "--property=StateDirectory=consumer",
 		"/usr/lib/postgresql/15/bin/pg_receivewal", "-D", "/var/lib/consumer", "-d", source)
 	p.awaitSQL(leader, streams, "streaming")
