@@ -21,7 +21,7 @@ func TestTokenLogin(t *testing.T) {
 	requireFullLab(t)
 	t.Parallel() // not sensitive to timing
 	provider, _ := url.Parse(issuer.Start(t))
-	lab, binary := startLab(t, hosts.Config{Name: "pgctl-login", Sites: []int{1, 1, 1}, Bare: true})
+	lab, binary := startLab(t, hosts.Config{Name: labName("pgctl-login"), Sites: []int{1, 1, 1}, Bare: true})
 	createAdmin(t, lab)
 	w := newWorkstation(t, containerTestbed{lab}, binary)
 

@@ -20,7 +20,7 @@ import (
 func TestPackage(t *testing.T) {
 	requireFullLab(t)
 	t.Parallel()
-	lab, binary := startLab(t, hosts.Config{Name: "pgctl-deb", Sites: []int{2, 2}, Bare: true})
+	lab, binary := startLab(t, hosts.Config{Name: labName("pgctl-deb"), Sites: []int{2, 2}, Bare: true})
 	createAdmin(t, lab)
 	w := newWorkstation(t, containerTestbed{lab}, binary)
 	buildPackage(t, filepath.Join(lab.SharedDir(), "pgctl.deb"))

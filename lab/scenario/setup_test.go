@@ -20,7 +20,7 @@ import (
 func TestSetupFailures(t *testing.T) {
 	requireFullLab(t)
 	t.Parallel() // not sensitive to timing
-	lab, binary := startLab(t, hosts.Config{Name: "pgctl-fail", Sites: []int{1, 1, 1}, Bare: true})
+	lab, binary := startLab(t, hosts.Config{Name: labName("pgctl-fail"), Sites: []int{1, 1, 1}, Bare: true})
 	createAdmin(t, lab)
 	w := newWorkstation(t, containerTestbed{lab}, binary)
 	const list = `hosts:

@@ -15,7 +15,7 @@ import (
 func TestUnits(t *testing.T) {
 	requireFullLab(t)
 	t.Parallel()
-	lab, binary := startLab(t, hosts.Config{Name: "pgctl-units", Sites: []int{1}, Bare: true})
+	lab, binary := startLab(t, hosts.Config{Name: labName("pgctl-units"), Sites: []int{1}, Bare: true})
 	host := lab.Hosts()[0]
 	tests := filepath.Join(host.Root(), "root/pgctl.test")
 	build := exec.CommandContext(t.Context(), "go", "test", "-c", "-o", tests, "github.com/pgctl/pgctl/node/instance")
