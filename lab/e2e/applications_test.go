@@ -90,7 +90,7 @@ func checkOwnerRestoresDump(t *testing.T, owner, analyst string) {
 	dump := filepath.Join(t.TempDir(), "app.dump")
 	run := func(program string, args ...string) string {
 		t.Helper()
-		out, err := exec.Command(program, args...).CombinedOutput()
+		out, err := exec.Command(debianBin+program, args...).CombinedOutput() // a newer one writes unknown settings
 		if err != nil {
 			t.Fatalf("%s: %v\n%s", program, err, out)
 		}
