@@ -50,7 +50,7 @@ test-report: ## print what is failed, flaky, skipped or missing in make test-all
 	@CGO_ENABLED=0 $(GO) run ./lab/cmd/suite $(SELECT) report
 
 .PHONY: test-durations
-test-durations: ## record how long the end-to-end tests took in make test-all, so that the longest start first
+test-durations: ## record how long packages and end-to-end tests took in make test-all, so that the longest start first
 	@CGO_ENABLED=0 $(GO) run ./lab/cmd/suite $(SELECT) durations
 
 .PHONY: soak

@@ -71,5 +71,5 @@ func selectTests() ([]suite.Test, error) {
 	}
 
 	tests = slices.DeleteFunc(tests, func(test suite.Test) bool { return !isSelected(test) })
-	return tests, suite.SortLongestFirst(root, tests)
+	return tests, suite.SortLongestFirst(tests)
 }

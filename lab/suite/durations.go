@@ -2,6 +2,7 @@ package suite
 
 import (
 	"cmp"
+	_ "embed"
 	"encoding/json"
 	"fmt"
 	"math"
@@ -10,13 +11,20 @@ import (
 	"slices"
 )
 
-// durationsFile has the seconds of each end-to-end test by name. It is committed, so that a new clone has them.
-const durationsFile = "lab/e2e/testdata/durations.json"
+// durationsFile has the seconds of each end-to-end test by name, and of each slow package by directory. It is
+// committed, so that a new clone has them.
+const durationsFile = "lab/suite/durations.json"
+
+//go:embed durations.json
+var durationsJSON []byte
+
+// slowPackageSeconds is the sum of its tests' durations from which a package is recorded.
+const slowPackageSeconds = 20
 
 // SortLongestFirst orders end-to-end tests so that their lanes end together. A test without a recorded duration comes
-// first. It fails if the durations in the module at root cannot be read.
-func SortLongestFirst(root string, tests []Test) error {
-	recorded, err := readDurations(root)
+// first. It fails if the recorded durations are malformed.
+func SortLongestFirst(tests []Test) error {
+	recorded, err := recordedDurations()
 	if err != nil {
 		return err
 	}
@@ -26,33 +34,48 @@ func SortLongestFirst(root string, tests []Test) error {
 	return nil
 }
 
-func readDurations(root string) (map[string]int, error) {
-	text, err := os.ReadFile(filepath.Join(root, durationsFile))
+// sortSlowPackagesFirst keeps a stage from ending with one package that waits on an idle machine.
+func sortSlowPackagesFirst(tests []Test) error {
+	seconds, err := recordedDurations()
 	if err != nil {
-		return nil, err
+		return err
 	}
 
+	slices.SortStableFunc(tests, func(a, b Test) int { return cmp.Compare(seconds[b.Package], seconds[a.Package]) })
+	return nil
+}
+
+func recordedDurations() (map[string]int, error) {
 	var seconds map[string]int
-	if err := json.Unmarshal(text, &seconds); err != nil {
+	if err := json.Unmarshal(durationsJSON, &seconds); err != nil {
 		return nil, fmt.Errorf("%s: %w", durationsFile, err)
 	}
 	return seconds, nil
 }
 
-// RecordDurations updates the durations of the end-to-end tests that have passed, and drops those of tests that no
-// longer exist. It fails if the file cannot be read or written.
+// RecordDurations updates the durations of the packages and end-to-end tests that have passed, and drops those that no
+// longer exist. It fails if the file is malformed or cannot be written.
 func (s *Suite) RecordDurations() error {
-	old, err := readDurations(s.Root)
+	old, err := recordedDurations()
 	if err != nil {
 		return err
 	}
 
 	seconds := map[string]int{}
-	for _, test := range groupBy(s.catalog, packageOf)[e2ePackage] {
-		if outcome, result := s.history.verdict(test.ID); outcome == Passed {
-			seconds[test.Name] = int(math.Ceil(result.Seconds))
-		} else if old[test.Name] > 0 {
-			seconds[test.Name] = old[test.Name]
+	record := func(name string, minSeconds int, tests ...Test) {
+		if total := cmp.Or(s.passedSeconds(tests), old[name]); total >= minSeconds {
+			seconds[name] = total
+		}
+	}
+	for name, tests := range groupBy(s.catalog, packageOf) {
+		switch name {
+		case labPackage: // has stages of its own
+		case e2ePackage:
+			for _, test := range tests {
+				record(test.Name, 1, test)
+			}
+		default:
+			record(name, slowPackageSeconds, tests...)
 		}
 	}
 
@@ -61,4 +84,14 @@ func (s *Suite) RecordDurations() error {
 		return err
 	}
 	return os.WriteFile(filepath.Join(s.Root, durationsFile), append(text, '\n'), 0o644)
+}
+
+func (s *Suite) passedSeconds(tests []Test) int {
+	var total float64
+	for _, test := range tests {
+		if outcome, result := s.history.verdict(test.ID); outcome == Passed {
+			total += result.Seconds
+		}
+	}
+	return int(math.Ceil(total))
 }

@@ -215,7 +215,7 @@ func exactly(names []string) string {
 
 func packageOf(test Test) string { return test.Package }
 
-// packagesOf returns the packages of tests that are in the order of the catalog.
+// packagesOf returns the packages of tests, in their order. The tests of a package must be adjacent.
 func packagesOf(tests []Test) []string {
 	var names []string
 	for _, test := range tests {

@@ -119,9 +119,12 @@ func (s *Suite) timeIsUp() bool { return !s.Until.IsZero() && time.Now().Unix() 
 // outcome that they had. A failed test is no error; see Report. In ScopeAll, Run fails if the sources change, because
 // further results would not be those of the revision.
 func (s *Suite) Run(ctx context.Context) error {
-	wanted := s.selected
+	wanted := slices.Clone(s.selected)
 	if s.Scope == ScopeAll {
 		wanted = groupBy(s.selected, s.outcomeOf)[s.Only]
+	}
+	if err := sortSlowPackagesFirst(wanted); err != nil {
+		return err
 	}
 
 	var overlapping []batch

@@ -4,7 +4,7 @@
 //	suite [OPTION...] run        run the tests, and report
 //	suite [OPTION...] report     only report
 //	suite [OPTION...] needs      print the arguments for scripts/install-test-deps
-//	suite [OPTION...] durations  record how long the end-to-end tests took
+//	suite [OPTION...] durations  record how long the packages and end-to-end tests took
 package main
 
 import (
