@@ -221,6 +221,7 @@ type request struct {
 	idempotent bool      // safe to retry on another daemon
 	accept     string    // media type; empty means JSON
 	token      string    // set by do
+	result     any       // set by call; receives the JSON response, whose body is then closed
 }
 
 func get[T any](ctx context.Context, c *Client, path string, query url.Values) (T, error) {
@@ -240,20 +241,17 @@ func call[T any](ctx context.Context, c *Client, r request) (out T, err error) {
 		}
 	}
 
-	response, err := c.do(ctx, r)
-	if err != nil {
-		return out, err
-	}
-	defer response.Body.Close()
+	r.result = &out
+	_, err = c.do(ctx, r)
+	return out, err
+}
 
-	if err := json.NewDecoder(response.Body).Decode(&out); err != nil {
-		if ctx.Err() != nil {
-			return out, ctx.Err()
-		}
-		return out, model.Errorf(model.CodeUnavailable, "cannot read the response from %s: %w",
-			response.Request.URL.Host, err)
+func decodeResult(response *http.Response, result any) error {
+	defer response.Body.Close()
+	if err := json.NewDecoder(response.Body).Decode(result); err != nil {
+		return model.Errorf(model.CodeUnavailable, "cannot read the response from %s: %w", response.Request.URL.Host, err)
 	}
-	return out, nil
+	return nil
 }
 
 // do tries each address, starting with the one that responded last. A request that is not idempotent is
@@ -273,6 +271,9 @@ func (c *Client) do(ctx context.Context, r request) (*http.Response, error) {
 	for i := range c.baseURLs {
 		n := (first + i) % len(c.baseURLs)
 		response, err := c.send(ctx, c.baseURLs[n], r)
+		if err == nil && r.result != nil {
+			err = decodeResult(response, r.result)
+		}
 		if err == nil {
 			c.preferred.Store(int32(n))
 			return response, nil

@@ -175,6 +175,37 @@ func TestNonIdempotentRequestIsNotRetried(t *testing.T) {
 	}
 }
 
+// A request that was cut short must not be answered with an empty 200.
+func TestReadLeavesStoppingDaemon(t *testing.T) {
+	dir := t.TempDir()
+	authority := apitest.NewCA(t, dir)
+	authority.IssueAdmin(t)
+	handler := server.New(apitest.New(t).Options())
+	stopping := authority.Serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		ctx, stop := context.WithCancel(r.Context())
+		stop()
+		handler.ServeHTTP(w, r.WithContext(ctx))
+	}))
+	dying := authority.Serve(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = w.Write([]byte(`{"clusters": [`))
+	}))
+	config := client.Config{
+		CA: filepath.Join(dir, "ca.pem"), Cert: filepath.Join(dir, "me.pem"), Key: filepath.Join(dir, "me-key.pem"),
+	}
+	read := func(addresses ...string) error {
+		config.Addresses = addresses
+		_, err := dial(t, config).Clusters(t.Context(), client.ReadOptions{Index: 1 << 40, Wait: time.Millisecond})
+		return err
+	}
+
+	if err := read(stopping); model.CodeOf(err) != model.CodeUnavailable || !strings.Contains(err.Error(), "stopping") {
+		t.Errorf("the stopping daemon alone: %v", err)
+	}
+	if err := read(stopping, dying, authority.Serve(t, handler)); err != nil {
+		t.Errorf("with a daemon that works: %v", err)
+	}
+}
+
 func TestWatch(t *testing.T) {
 	w := apitest.New(t)
 	c := dial(t, apitest.Start(t, w.Options()))

@@ -37,8 +37,9 @@ func StatusOf(code model.Code) int { return cmp.Or(statusByCode[code], http.Stat
 
 // writeError sends err as a JSON-encoded model.Error.
 func (s *server) writeError(w http.ResponseWriter, r *http.Request, err error) {
-	if r.Context().Err() == context.Canceled {
-		return // the client has disconnected
+	if r.Context().Err() == context.Canceled { // a client that is still connected would take silence for 200 OK
+		err = model.Errorf(model.CodeUnavailable, "the request was cut short, because the daemon is stopping").
+			WithHint("try again; a change may already have been applied")
 	}
 
 	status := 0

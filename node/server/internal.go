@@ -47,8 +47,8 @@ func (t Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 
 	w := &bufferedResponse{header: http.Header{}}
 	t.Handler.ServeHTTP(w, served)
-	if w.Len() == 0 && r.Context().Err() != nil { // nothing is written to a canceled request
-		return nil, r.Context().Err()
+	if w.status >= http.StatusBadRequest && r.Context().Err() == context.Canceled { // the caller has given up
+		return nil, context.Canceled
 	}
 	return &http.Response{
 		StatusCode: cmp.Or(w.status, http.StatusOK), Header: w.header, Body: io.NopCloser(w), Request: r,
