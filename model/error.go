@@ -226,4 +226,10 @@ func Pendingf(format string, args ...any) *Error {
 }
 
 // Message formats the whole chain of err for a terminal, with the hint on a second, indented line.
-func Message(err error) string { return AsError(err).format("\n  %s") }
+func Message(err error) string { return AsError(err).format(hintLine + "%s") }
+
+// hintLine begins the line of the hint in the result of Message.
+const hintLine = "\n  "
+
+// InlineHints joins the hints in a text that includes results of Message to their errors, with a semicolon.
+func InlineHints(text string) string { return strings.ReplaceAll(text, hintLine, "; ") }

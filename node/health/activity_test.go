@@ -90,3 +90,13 @@ func TestStandbyAheadOfTheViewIsNoProblem(t *testing.T) {
 		t.Errorf("got %+v", got)
 	}
 }
+
+func TestHintInACauseStaysApart(t *testing.T) {
+	v := healthtest.Healthy(2)
+	v.Cluster.Spec.Instances = 3
+	v.Unplaced = model.Message(model.Errorf(model.CodeUnavailable, "no host has room").WithHint("add one"))
+
+	if got := healthtest.Status(t, v).Problems; len(got) != 1 || got[0].Reason != "no host has room; add one" {
+		t.Errorf("got %s", describe(got))
+	}
+}

@@ -89,6 +89,7 @@ type Check struct {
 
 // Add reports a problem, whose Code must be in the caller's Catalog. It sets the Runbook.
 func (h *Check) Add(p api.Problem) {
+	p.Reason = model.InlineHints(p.Reason)
 	p.Runbook = h.catalog.Runbook(p.Code)
 	h.Problems = append(h.Problems, p)
 }

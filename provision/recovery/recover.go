@@ -328,7 +328,7 @@ func (r *recovery) addSetting(ctx context.Context, key string) {
 }
 
 // oneLine returns an error with its hint, for a cell of a table.
-func oneLine(err error) string { return strings.ReplaceAll(model.Message(err), "\n  ", "; ") }
+func oneLine(err error) string { return model.InlineHints(model.Message(err)) }
 
 func compactJSON(text []byte) string {
 	var out bytes.Buffer

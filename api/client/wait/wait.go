@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 	"sync"
 	"time"
@@ -83,21 +84,34 @@ func (w Waiter) Until(ctx context.Context, name string, after uint64, done Condi
 	}
 }
 
-// reportStates reports each state, and repeats the last one while nothing changes or a request hangs.
+// reportStates reports each state, and repeats the last one while only its durations change, or a request hangs.
 func (w Waiter) reportStates(name string, states <-chan string) {
 	state := "no response yet"
+	silence := time.NewTimer(maxSilence)
+	defer silence.Stop()
+
 	for {
 		select {
 		case next, open := <-states:
 			if !open {
 				return
 			}
+			isNews := withoutDurations(next) != withoutDurations(state)
 			state = next
-		case <-time.After(maxSilence):
+			if !isNews {
+				continue
+			}
+		case <-silence.C:
 		}
+
+		silence.Reset(maxSilence)
 		w.Progress("%s  %s", time.Now().Format(time.TimeOnly), strings.TrimPrefix(name+": "+state, ": "))
 	}
 }
+
+var durations = regexp.MustCompile(`\b([\d.]+(h|ms|m|s))+\b`)
+
+func withoutDurations(state string) string { return durations.ReplaceAllString(state, "") }
 
 func (w Waiter) reportEvents(ctx context.Context, name string, after uint64) {
 	if after == 0 {
@@ -119,7 +133,7 @@ func (w Waiter) reportEvents(ctx context.Context, name string, after uint64) {
 // FormatEvent formats an event's subject, severity and message as one line, without the time.
 func FormatEvent(e model.Event) string {
 	subject := cmp.Or(e.Instance, e.Cluster, e.Host)
-	e.Message = untrusted.Line(e.Message)
+	e.Message = untrusted.Line(model.InlineHints(e.Message))
 	if e.Severity == model.SeverityInfo {
 		return fmt.Sprintf("%-16s %s", subject, e.Message)
 	}

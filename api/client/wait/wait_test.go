@@ -65,6 +65,20 @@ func TestProgressContinuesWhileARequestHangs(t *testing.T) {
 	}
 }
 
+func TestGrowingAgeIsNoProgress(t *testing.T) {
+	t.Parallel()
+	w, progress := newWaiter(t, apitest.New(t))
+	states := []string{"db1 is silent for 59s", "db1 is silent for 1m0s", "db2 is silent for 1m0s", "done"}
+	err := w.Until(t.Context(), "shop", 0, func(context.Context) (bool, string, error) {
+		state := states[0]
+		states = states[1:]
+		return state == "done", state, nil
+	})
+	if out := progress(); err != nil || strings.Contains(out, "db1 is silent for 1m0s") || !strings.Contains(out, "db2") {
+		t.Errorf("%v, after:\n%s", err, out)
+	}
+}
+
 func TestWorkThatCannotGoOnIsPending(t *testing.T) {
 	t.Parallel()
 	later := time.Now().Add(time.Hour)
