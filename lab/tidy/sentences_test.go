@@ -48,6 +48,7 @@ var testHelpers = []string{"node/health/healthtest.Status"}
 // editors remove from one of pgctl's own sentences what the reader sees elsewhere. They decide nothing.
 var editors = []string{
 	"model.AsError",                // the field and hint of a wrapped error
+	"model.InlineHints",            // the line break before a hint
 	"node/features/whatif.explain", // the loss that the user has asked about
 }
 
