@@ -34,14 +34,21 @@ func SortLongestFirst(tests []Test) error {
 	return nil
 }
 
-// sortSlowPackagesFirst keeps a stage from ending with one package that waits on an idle machine.
-func sortSlowPackagesFirst(tests []Test) error {
-	seconds, err := recordedDurations()
+// sortSlowPackagesFirst keeps a stage from ending with one package that waits on an idle machine. Packages that
+// start servers keep their order: the slow ones are busy, and together they starve the jobs that pgctl runs with nice.
+func (s Scope) sortSlowPackagesFirst(tests []Test) error {
+	recorded, err := recordedDurations()
 	if err != nil {
 		return err
 	}
 
-	slices.SortStableFunc(tests, func(a, b Test) int { return cmp.Compare(seconds[b.Package], seconds[a.Package]) })
+	seconds := func(test Test) int {
+		if s.stageOf(test) == stagePackages {
+			return 0
+		}
+		return recorded[test.Package]
+	}
+	slices.SortStableFunc(tests, func(a, b Test) int { return cmp.Compare(seconds(b), seconds(a)) })
 	return nil
 }
 

@@ -123,7 +123,7 @@ func (s *Suite) Run(ctx context.Context) error {
 	if s.Scope == ScopeAll {
 		wanted = groupBy(s.selected, s.outcomeOf)[s.Only]
 	}
-	if err := sortSlowPackagesFirst(wanted); err != nil {
+	if err := s.Scope.sortSlowPackagesFirst(wanted); err != nil {
 		return err
 	}
 

@@ -49,7 +49,7 @@ func newFixture(t *testing.T) *fixture {
 	dir := pgtest.TempDir(t)
 	port := testport.Reserve(t)
 	cert, key := selfSigned(t)
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute) // initdb yields to every other process
 	t.Cleanup(cancel)
 	begun := time.Now()
 	self := model.Instance{Name: "shop-0", Cluster: "shop", Host: "one", Incarnation: "aaaaaaaa"}
