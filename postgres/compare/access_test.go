@@ -99,7 +99,8 @@ func TestEachWayOfReadingFindsChanges(t *testing.T) {
 	a, b := sideOf(t, older, ""), sideOf(t, newer, "")
 	only := Options{Databases: []Pair{ParsePair("postgres")}}
 	expect(t, a, b, only, Same)
-	if places := pgtest.CheckProbes(t, newer.Log()[startOfNewer:]); !slices.Contains(places, "domain") {
+	places := pgtest.CheckProbes(t, newer.Log()[startOfNewer:])
+	if acrossVersions := older.Version.Major != newer.Version.Major; acrossVersions && !slices.Contains(places, "domain") {
 		t.Errorf("the literal of a view was not parsed: %q", places)
 	}
 

@@ -68,9 +68,10 @@ var tablesWithCode = []string{"carried", "checked", "materialized", "parted", "p
 
 // The newest version copies, follows, applies and compares without consent.
 func TestProbeSchema(t *testing.T) {
-	for name, version := range map[string]model.PostgresVersion{"oldest": pgtest.Oldest(t), "newest": pgtest.Newest(t)} {
+	newest := pgtest.NewestSince(t, appliesAsOwnerMajor)
+	for name, version := range map[string]model.PostgresVersion{"oldest": pgtest.Oldest(t), "newest": newest} {
 		t.Run(name, func(t *testing.T) {
-			l := newProbeLink(t, version, pgtest.Newest(t), probesToCopy)
+			l := newProbeLink(t, version, newest, probesToCopy)
 			l.copy(false)
 			l.from.asOwner(pgtest.ProbeRows + `refresh materialized view materialized; insert into carried values (2);
 				alter table checked add later watched[] default '{2}'; alter table parted detach partition parted_0;
@@ -158,7 +159,7 @@ func TestOldSubscriberWaitsForConsent(t *testing.T) {
 
 // Forced row security hides no row, and does not take the confinement from other tables unless they have consent.
 func TestForcedPolicyWaitsForConsent(t *testing.T) {
-	l := newProbeLink(t, pgtest.Oldest(t), pgtest.Newest(t), probesToCopy)
+	l := newProbeLink(t, pgtest.Oldest(t), pgtest.NewestSince(t, appliesAsOwnerMajor), probesToCopy)
 	l.copy(false)
 	l.from.asOwner(pgtest.ProbePolicy)
 	names := l.wantConsents(l.followDDL(), tablesWithCode...)
@@ -186,7 +187,8 @@ func TestForcedPolicyWaitsForConsent(t *testing.T) {
 // A cutover names what the way back needs, also if that has appeared at the last moment.
 func TestWayBackWaitsForConsent(t *testing.T) {
 	testscope.RareCase(t)
-	l := newProbeLink(t, pgtest.Oldest(t), pgtest.Newest(t), "create table plain (id int primary key)")
+	newest := pgtest.NewestSince(t, appliesAsOwnerMajor)
+	l := newProbeLink(t, pgtest.Oldest(t), newest, "create table plain (id int primary key)")
 	l.copy(false)
 	_, err := l.cutOver(CutoverOptions{Fenced: true}, func() { l.from.asOwner(probesToCopy) })
 	if !strings.Contains(fmt.Sprint(err), "on the way back") {
@@ -203,7 +205,7 @@ func TestWayBackWaitsForConsent(t *testing.T) {
 // The role of a managed service is a member of the owners. Tables of different owners can form a tree.
 func TestProbesOfOtherOwners(t *testing.T) {
 	testscope.RareCase(t)
-	l := newProbeLink(t, pgtest.Oldest(t), pgtest.Newest(t), probesToCopy)
+	l := newProbeLink(t, pgtest.Oldest(t), pgtest.NewestSince(t, appliesAsOwnerMajor), probesToCopy)
 	l.Mirror = false
 	l.from.asSuperuser("grant " + pgtest.ProbeOwner + ` to app; revoke temp on database app from public;
 		grant temp on database app to app; create schema closed; grant usage on schema closed to app;

@@ -63,6 +63,16 @@ func Newest(t testing.TB) model.PostgresVersion {
 	return all[len(all)-1]
 }
 
+// NewestSince returns Newest, and skips the test if that is older than the given major version. Debian 12 has only 15.
+func NewestSince(t testing.TB, major int) model.PostgresVersion {
+	t.Helper()
+	newest := Newest(t)
+	if newest.Major < major {
+		t.Skipf("requires PostgreSQL %d or later", major)
+	}
+	return newest
+}
+
 // TempDir returns a directory that all users can read, and removes it when the test ends. Its path is short enough for
 // a Unix socket. It is in memory if there is room, which makes fsync free.
 func TempDir(t testing.TB) string {
