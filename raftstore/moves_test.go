@@ -89,6 +89,7 @@ func (g *group) awaitAddresses(before ServerStatus) {
 
 func TestServersMove(t *testing.T) {
 	skipUnderRaceDetector(t)
+	t.Parallel()
 	for name, move := range map[string]func(*group){
 		"one, of which the others are not told": func(g *group) { g.listenAt(0, 4) },
 		"all": func(g *group) {

@@ -55,6 +55,7 @@ func awaitRecovery(t *testing.T, s *Store) {
 }
 
 func TestStalledLeaderResigns(t *testing.T) {
+	t.Parallel()
 	for name, appending := range map[string]bool{"idle": false, "appending": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -100,6 +101,7 @@ func TestStalledFollowerStaysCurrent(t *testing.T) {
 }
 
 func TestLeaderStaysIfAllDisksStall(t *testing.T) {
+	t.Parallel()
 	for name, servers := range map[string]int{"one server": 1, "three servers": 3} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

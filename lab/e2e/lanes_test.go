@@ -49,7 +49,7 @@ const laneMemory = 2 << 30
 
 func defaultLanes() int {
 	fitting := int(process.Memory(os.Getpid()).LeftBytes / laneMemory)
-	return max(min(3*runtime.GOMAXPROCS(0), fitting, 8), 1)
+	return max(min(4*runtime.GOMAXPROCS(0), fitting, 8), 1)
 }
 
 var withRace = os.Getenv(raceEnv) != ""
@@ -199,12 +199,12 @@ func runLanes(ctx context.Context, tests []suite.Test, lanes int, binary string)
 	return errors.Join(failures...)
 }
 
-// awaitIdleCPU waits, as long as needed holds, for two seconds in which half a CPU was idle.
+// awaitIdleCPU waits, as long as needed holds, for a second in which half a CPU was idle.
 func awaitIdleCPU(needed func() bool) {
 	for needed() {
 		before := idleSeconds()
-		time.Sleep(2 * time.Second)
-		if idleSeconds()-before >= 1 {
+		time.Sleep(time.Second)
+		if idleSeconds()-before >= 0.5 {
 			return
 		}
 	}

@@ -167,8 +167,8 @@ func (b batch) command() (args, env []string) {
 
 	args = []string{"test", "-json", "-count=1", "-vet=off"} // make lint includes go vet
 	switch b.stage {
-	case stageUnit:
-		args = append(args, "-short", "-p=4")
+	case stageUnit: // the parallel tests among these wait for timers
+		args = append(args, "-short", "-p=4", "-parallel=6")
 	case stageRace:
 		args = append(args, "-short", "-p=4", "-race")
 		env = []string{"CGO_ENABLED=1", "GORACE=atexit_sleep_ms=0"}

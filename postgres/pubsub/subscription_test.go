@@ -28,6 +28,7 @@ type link struct {
 }
 
 func newLink(t *testing.T, version model.PostgresVersion, settings ...string) *link {
+	t.Parallel()
 	settings = append(settings, "wal_level=logical", "wal_retrieve_retry_interval=200ms")
 	l := &link{T: t}
 	l.from = pgtest.Start(t, pgtest.Options{Version: version, Settings: settings, TCP: true})
