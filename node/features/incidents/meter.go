@@ -24,6 +24,7 @@ var probeDelays = map[model.ProblemCode]probeDelay{
 	"primary-no-route":         {begin: 2 * time.Second},
 	"logins-failing":           {begin: 2 * time.Second},
 	"logins-slow":              {begin: model.BlockedAfter + busyInterval},
+	"catalog-locked":           {begin: model.BlockedAfter + busyInterval},
 	"connections-exhausted":    {begin: time.Second, end: time.Second},
 }
 

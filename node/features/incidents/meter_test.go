@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
 )
 
 // A script has one letter for each sample:
@@ -54,6 +55,20 @@ func TestMeter(t *testing.T) {
 		}
 		if !slices.Equal(got, test.want) {
 			t.Errorf("%s: got %q, want %q", name, got, test.want)
+		}
+	}
+}
+
+// On a busy host, the first report of a wait can already be the one that makes the cluster count as down.
+func TestOutageIncludesTheWaitThatProvesIt(t *testing.T) {
+	for _, code := range []model.ProblemCode{"catalog-locked", "logins-slow"} {
+		var m meter
+		m.add(sample{at: time.Hour})
+		noticed := time.Hour + busyInterval
+		m.add(sample{at: noticed, down: true, cause: api.Problem{Code: code}})
+
+		if age := noticed - m.outage.began; age < model.BlockedAfter {
+			t.Errorf("%s: the outage is dated %s before it was noticed", code, age)
 		}
 	}
 }
