@@ -22,6 +22,8 @@ var (
 		"quorum-lost", "primary-unavailable", "commits-blocked", "election-running", "election-blocked",
 		"promotion-running", "primary-closed", "primary-unresponsive", "comparison-running",
 	}
+	// networkLost adds the diagnosis for a standby whose probes are lost, while its heartbeats get through.
+	networkLost = slices.Concat(allLost, codes{"hosts-partitioned"})
 )
 
 // All returns all scenarios.
@@ -190,7 +192,7 @@ var scenarios = []Scenario{
 		victim: standbyRole, fault: invalidateSlot(expectCatchUpFromArchive),
 	},
 	{Name: "packet loss, 5 %", MaxGap: failoverGap, fault: dropPackets(5)},
-	{Name: "packet loss, 30 %", MaxGap: 60 * time.Second, causes: allLost, noQuorum: true, fault: dropPackets(30)},
+	{Name: "packet loss, 30 %", MaxGap: 60 * time.Second, causes: networkLost, noQuorum: true, fault: dropPackets(30)},
 	{Name: "power loss of all hosts", MaxGap: 60 * time.Second, causes: allLost, noQuorum: true, fault: powerCycleAll},
 	{
 		Name: "power loss of all hosts in a long transaction, primary stays down", MaxGap: 60 * time.Second,
