@@ -10,6 +10,7 @@ import (
 	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/lab/hosts"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/system/reserve"
 )
 
 // matrixScenarios returns each fault of a host that stays up, for each role.
@@ -78,16 +79,39 @@ func sickHost(name string, causes codes, inject fault) Scenario {
 }
 
 // fillDiskForGood fills the victim's disk, and then takes what pgctl can spare, such as the WAL of earlier scenarios.
-// It leaves the half of the reserve that pgctl releases.
+// It leaves the half of the reserve that pgctl releases. If pgctl has spared enough to restore its reserve, the disk is
+// no longer full, and is filled again.
 func fillDiskForGood(ctx context.Context, r *run) error {
 	const released = 64 << 20
-	if err := r.Lab.FillDisk(r.victim.host, 0); err != nil {
-		return err
+	for range 3 {
+		if err := r.Lab.FillDisk(r.victim.host, 0); err != nil {
+			return err
+		}
+		if err := harness.Sleep(ctx, 3*time.Second); err != nil {
+			return err
+		}
+		if err := r.Lab.FillDisk(r.victim.host, released); err != nil {
+			return err
+		}
+
+		held, err := r.reserveBytes(ctx, r.victim.host)
+		if err != nil || held < 2*released {
+			return err
+		}
 	}
-	if err := harness.Sleep(ctx, 3*time.Second); err != nil {
-		return err
+	return errors.New("the reserve is whole, although the disk has been filled three times")
+}
+
+// reserveBytes returns the space that pgctl's reserve holds on the data disk of h.
+func (r *run) reserveBytes(ctx context.Context, h hosts.Host) (held int64, err error) {
+	out, err := r.Lab.Exec(ctx, h, "du", "--summarize", "--block-size=1", "/var/lib/pgctl/instances/"+reserve.Name)
+	if err == nil {
+		_, err = fmt.Sscan(out, &held)
 	}
-	return r.Lab.FillDisk(r.victim.host, released)
+	if err != nil {
+		return 0, fmt.Errorf("measure the reserve on %s: %w: %s", h.Name, err, out)
+	}
+	return held, nil
 }
 
 // loseShare unmounts the victim's share, and gives the archiver something to do.
