@@ -171,9 +171,29 @@ func waitForWarmth(t testing.TB, cluster, instance string, state model.WarmthSta
 
 func checkWarmPrimary(t *testing.T, cluster string) {
 	t.Helper()
-	if read := readsOfLookups(t, dsn(t, cluster), hotRows); read > hotBytes/40 {
-		t.Errorf("the new primary read %d bytes from disk", read)
+	primary, _ := primaryOf(t, cluster)
+	conninfo := dsn(t, cluster)
+
+	evicted := evictedBytes(dataDirOf(t, cluster, primary))
+	if read := readsOfLookups(t, conninfo, hotRows); read > evicted+hotBytes/40 {
+		t.Errorf("the new primary read %d bytes from disk, although the kernel had evicted only %d", read, evicted)
 	}
+}
+
+// evictedBytes returns what the kernel has taken from the cache of a data directory's relations; see cachestat(2). With
+// proactive reclaim, it takes megabytes within seconds of their being read. The pages that coolDown has dropped do not
+// count. The result is 0 before Linux 6.5.
+func evictedBytes(dataDir string) (total uint64) {
+	paths, _ := filepath.Glob(dataDir + "/base/*/*")
+	for _, path := range paths {
+		if f, err := os.Open(path); err == nil {
+			var pages unix.Cachestat_t
+			_ = unix.Cachestat(uint(f.Fd()), &unix.CachestatRange{}, &pages, 0)
+			_ = f.Close()
+			total += pages.Evicted * uint64(os.Getpagesize())
+		}
+	}
+	return total
 }
 
 // readsOfLookups returns the bytes that a new session reads from disk to find 3,000 random rows.
