@@ -41,6 +41,10 @@ var slowTables = map[byte]float64{
 	operationsTag: 4 * 5 * 8,     // the rounds use fewer kinds, on the three clusters and the copy
 }
 
+// slowInventory is like slowTables, for the lines of inventoryScript. Raft keeps two snapshots of three files each, and
+// takes the second only after 16,384 entries.
+var slowInventory = map[string]float64{"files in /var/lib/pgctl/raft/": 7 + 2*3}
+
 // daemonMetrics has the tolerances of the metrics that tell a daemon's leaks.
 var daemonMetrics = map[string]float64{
 	"go_goroutines":                 5,
@@ -170,7 +174,11 @@ func (a *aging) readMachine(ctx context.Context, h hosts.Host) ([]reading, error
 			tolerance = 48 // three WAL segments
 		}
 		readings = append(readings, reading{
-			gauge: h.Name + " " + name, life: strconv.Itoa(a.replaced[h.Name]), value: value, tolerance: tolerance,
+			gauge:     h.Name + " " + name,
+			life:      strconv.Itoa(a.replaced[h.Name]),
+			value:     value,
+			tolerance: tolerance,
+			limit:     slowInventory[name],
 		})
 	}
 	return readings, nil
