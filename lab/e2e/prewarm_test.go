@@ -173,27 +173,38 @@ func checkWarmPrimary(t *testing.T, cluster string) {
 	t.Helper()
 	primary, _ := primaryOf(t, cluster)
 	conninfo := dsn(t, cluster)
+	dataDir := dataDirOf(t, cluster, primary)
 
-	evicted := evictedBytes(dataDirOf(t, cluster, primary))
-	if read := readsOfLookups(t, conninfo, hotRows); read > evicted+hotBytes/40 {
-		t.Errorf("the new primary read %d bytes from disk, although the kernel had evicted only %d", read, evicted)
+	before, canTell := everCached(dataDir)
+	read := int64(readsOfLookups(t, conninfo, hotRows))
+	if after, _ := everCached(dataDir); canTell {
+		read = min(read, after-before) // the rest is not of relations, or had been loaded and was evicted
+	}
+	if read > hotBytes/40 {
+		t.Errorf("the new primary read %d bytes from disk that had not been loaded", read)
 	}
 }
 
-// evictedBytes returns what the kernel has taken from the cache of a data directory's relations; see cachestat(2). With
-// proactive reclaim, it takes megabytes within seconds of their being read. The pages that coolDown has dropped do not
-// count. The result is 0 before Linux 6.5.
-func evictedBytes(dataDir string) (total uint64) {
+// everCached returns the bytes of a data directory's relations that the kernel has cached since coolDown, including
+// those that it has evicted again; see cachestat(2). Proactive reclaim can take megabytes at any moment, but neither
+// that nor reading them again changes the result. It returns false before Linux 6.5.
+func everCached(dataDir string) (total int64, ok bool) {
 	paths, _ := filepath.Glob(dataDir + "/base/*/*")
 	for _, path := range paths {
-		if f, err := os.Open(path); err == nil {
-			var pages unix.Cachestat_t
-			_ = unix.Cachestat(uint(f.Fd()), &unix.CachestatRange{}, &pages, 0)
-			_ = f.Close()
-			total += pages.Evicted * uint64(os.Getpagesize())
+		f, err := os.Open(path)
+		if err != nil {
+			continue // it has just been removed
 		}
+
+		var pages unix.Cachestat_t
+		err = unix.Cachestat(uint(f.Fd()), &unix.CachestatRange{}, &pages, 0)
+		_ = f.Close()
+		if err != nil {
+			return 0, false
+		}
+		total += int64(pages.Cache+pages.Evicted) * int64(os.Getpagesize())
 	}
-	return total
+	return total, true
 }
 
 // readsOfLookups returns the bytes that a new session reads from disk to find 3,000 random rows.
