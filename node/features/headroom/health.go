@@ -56,7 +56,7 @@ func checkInstances(h *health.Check) {
 			reportMemory(h, i, short.Memory)
 		}
 
-		if short.Connections.Low() && serves(&live) {
+		if short.Connections.Low() && mayServe(&live) {
 			reportConnections(h, i, short.Connections)
 		}
 		if serves(&live) {
@@ -65,8 +65,15 @@ func checkInstances(h *health.Check) {
 	}
 }
 
-// serves reports whether an instance is open and answers. If not, a lack of connections or IDs is not the reason.
+// serves reports whether an instance is open and answers.
 func serves(live *api.LiveStatus) bool { return live.Open && live.State == api.StateRunning }
+
+// mayServe is also true for an instance that is too busy to answer its agent, but is not known to hang. Its clients
+// still meet the limits that were last measured. Otherwise, a lack of connections or IDs is not why they fail.
+func mayServe(live *api.LiveStatus) bool {
+	isBusy := live.Open && live.State == api.StateStarting && !live.Access.Unanswered
+	return serves(live) || isBusy
+}
 
 func warning(code model.ProblemCode, i *model.Instance) api.Problem {
 	return api.Problem{Code: code, Level: api.LevelDegraded, Instance: i.Name, Host: i.Host, Concern: api.ConcernHeadroom}
@@ -142,7 +149,7 @@ func checkIDs(h *health.Check) {
 	i, ok := h.Instance(h.Leadership.Primary)
 	live := h.LiveOf(h.Leadership.Primary)
 	use := live.Shortages.IDs
-	if !ok || h.Unreachable(i.Incarnation) || !serves(&live) || !use.Low() {
+	if !ok || h.Unreachable(i.Incarnation) || !mayServe(&live) || !use.Low() {
 		return
 	}
 

@@ -76,3 +76,23 @@ func TestOOMKillExplainsClosedPrimary(t *testing.T) {
 		t.Errorf("got %+v", got.Problems)
 	}
 }
+
+// The status must not improve because a primary that refuses its clients is also slow.
+func TestShortageOutlastsALateAnswer(t *testing.T) {
+	for code, short := range map[model.ProblemCode]model.Shortages{
+		codeConnectionsExhausted: connections(model.ScopeInstance, "", 100, 95, 3),
+		codeWraparoundReached:    ids(0, "", "", 0),
+	} {
+		v := healthtest.Healthy(3, healthRules())
+		v.Live[0].Shortages = short
+		v.Live[0].State = api.StateStarting
+		if got := healthtest.Status(t, v); got.Health != api.LevelDown || got.Problems[0].Code != code {
+			t.Errorf("a busy primary has %+v, want %s", got.Problems, code)
+		}
+
+		v.Live[0].Access.Unanswered = true
+		if got := healthtest.Status(t, v); got.Problems[0].Code != "primary-unresponsive" {
+			t.Errorf("a hung primary has %+v", got.Problems)
+		}
+	}
+}
