@@ -2,7 +2,6 @@ package instance
 
 import (
 	"context"
-	"path/filepath"
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
@@ -30,6 +29,9 @@ func moveIn(e env, state *stateStore, c *model.Cluster) error {
 	case err != nil || !moved:
 		return err
 	}
+	if err := inheritPermanentSlots(e.pg, c.Spec.Slots); err != nil {
+		return err
+	}
 	if isStandby := m.Host != owner.Members[0].Host; isStandby {
 		if err := ownSlotCopies(e, state, c.Spec.Slots); err != nil {
 			return err
@@ -44,7 +46,7 @@ func moveIn(e env, state *stateStore, c *model.Cluster) error {
 func ownSlotCopies(e env, state *stateStore, declared map[string]model.Slot) error {
 	copies := map[string]model.Epoch{}
 	for name, slot := range declared {
-		if slot.Logical() && e.pg.Files().Exists(filepath.Join(e.pg.PGData(), "pg_replslot", name)) {
+		if slot.Logical() && hasSlot(e.pg, name) {
 			copies[name] = hadCopy
 		}
 	}

@@ -50,8 +50,7 @@ func (r *permanentSlots) Reconcile(ctx context.Context, task node.Task) error {
 
 	r.held = held
 	r.revision = 0
-	path := filepath.Join(r.pg.Dir(), permanentSlotsFile)
-	text, err := userfs.Own.ReadFile(path)
+	text, err := userfs.Own.ReadFile(filepath.Join(r.pg.Dir(), permanentSlotsFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -64,7 +63,7 @@ func (r *permanentSlots) Reconcile(ctx context.Context, task node.Task) error {
 		}
 		kept, err := r.apply(ctx, slots, task, known)
 		if !slices.Equal(kept, known) {
-			err = errors.Join(err, userfs.Own.WriteFile(path, []byte(strings.Join(kept, "\n")), durable.Options{}))
+			err = errors.Join(err, writeKnownSlots(r.pg, kept))
 		}
 		if err := errors.Join(err, slots.Close()); err != nil || len(kept) < len(declared) {
 			return err
@@ -136,4 +135,26 @@ func (r *permanentSlots) apply(
 		err = errors.Join(err, slots.Follow(ctx, upstream, names))
 	}
 	return kept, err
+}
+
+// inheritPermanentSlots records the declared slots that came with an adopted data directory. Otherwise one that leaves
+// the spec before the first reconciliation would retain WAL for ever.
+func inheritPermanentSlots(pg *control.Instance, declared map[string]model.Slot) error {
+	var inherited []string
+	for _, name := range slices.Sorted(maps.Keys(declared)) {
+		if hasSlot(pg, name) {
+			inherited = append(inherited, name)
+		}
+	}
+	return writeKnownSlots(pg, inherited)
+}
+
+// hasSlot needs no running PostgreSQL.
+func hasSlot(pg *control.Instance, name string) bool {
+	return pg.Files().Exists(filepath.Join(pg.PGData(), "pg_replslot", name))
+}
+
+func writeKnownSlots(pg *control.Instance, names []string) error {
+	path := filepath.Join(pg.Dir(), permanentSlotsFile)
+	return userfs.Own.WriteFile(path, []byte(strings.Join(names, "\n")), durable.Options{})
 }
