@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"maps"
 	"net/netip"
 	"slices"
@@ -21,7 +20,6 @@ import (
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/postgres/control"
-	"github.com/pgctl/pgctl/postgres/hba"
 	"github.com/pgctl/pgctl/system/netif"
 )
 
@@ -31,13 +29,10 @@ const (
 	// A login counts as failed after this many attempts, since a new password or certificate needs a moment to arrive.
 	loginAttempts = 3
 	loginPause    = 1500 * time.Millisecond
-	// maxClientNetworks bounds the routes that are looked up and reported.
-	maxClientNetworks = 16
 )
 
 var (
 	// needReadinessInputs is for the evidence of a change, which costs a few system calls and nothing in PostgreSQL.
-	// The loss of a route is an outage, whose beginning is only known as closely as this.
 	needReadinessInputs = ha.Need{Subject: ha.Untraced, Within: 3 * time.Second}
 	// needTrial is for the changes that leave no such evidence.
 	needTrial = ha.Need{Subject: ha.Untraced, Within: 30 * ha.AuditInterval}
@@ -51,7 +46,8 @@ type readinessKeeper struct {
 	address    string // of the host
 	liveStatus func(cluster string) []api.LiveStatus
 
-	latest atomic.Pointer[model.Readiness]
+	latest atomic.Pointer[model.Readiness] // the results of the trials
+	routes atomic.Pointer[clientRoutes]
 
 	mu     sync.Mutex // held during trials
 	local  trial
@@ -75,11 +71,19 @@ func (k *readinessKeeper) isOutdated(t *trial, inputs string) bool {
 	return inputs != t.inputs || k.isDue(needTrial, ha.Evidence{}, t.at) || (t.failed && k.now()-t.at >= retrialInterval)
 }
 
-func (k *readinessKeeper) current() model.Readiness {
+// current does not wait for a trial.
+func (k *readinessKeeper) current() (r model.Readiness) {
 	if latest := k.latest.Load(); latest != nil {
-		return *latest
+		r = *latest
 	}
-	return model.Readiness{}
+
+	routes := k.routes.Load()
+	if routes == nil || k.isDue(needRoutes, ha.Evidence{}, routes.at) {
+		routes = k.lookUpRoutes()
+	}
+	r.Networks = routes.networks
+	r.Unrouted = routes.unrouted
+	return r
 }
 
 // Reconcile repeats the trials that are outdated. It leaves the CPU to an election.
@@ -115,6 +119,7 @@ func (k *readinessKeeper) confirm(ctx context.Context) (model.Readiness, error) 
 
 	k.tryLocalSteps(ctx, k.pg.ReadinessInputs())
 	k.publish()
+	k.lookUpRoutes()
 	return k.current(), ctx.Err()
 }
 
@@ -216,35 +221,5 @@ func (k *readinessKeeper) publish() {
 			r.Logins = append(r.Logins, model.LoginFault{To: to, Error: fault})
 		}
 	}
-
-	spec := k.cluster.spec()
-	networks := clientNetworks(&spec)
-	from, _ := netip.ParseAddr(k.address)
-	for _, network := range networks {
-		if netif.LacksRoute(from, network) {
-			r.Unrouted = append(r.Unrouted, network.String())
-		}
-	}
-	if len(networks) > 0 {
-		r.Networks = crc32.ChecksumIEEE(fmt.Append(nil, networks))
-	}
 	k.latest.Store(&r)
-}
-
-// clientNetworks returns the networks of other machines from which a spec admits clients.
-func clientNetworks(spec *model.ClusterSpec) (networks []netip.Prefix) {
-	blocks := slices.Clone(spec.SourceRanges)
-	for _, line := range spec.HBA {
-		if rule, err := hba.Parse(line); err == nil && rule.Method != "reject" {
-			blocks = append(blocks, rule.Address.Text())
-		}
-	}
-
-	for _, block := range blocks {
-		network, err := netip.ParsePrefix(block)
-		if err == nil && !network.Addr().IsLoopback() && !slices.Contains(networks, network) {
-			networks = append(networks, network)
-		}
-	}
-	return networks[:min(len(networks), maxClientNetworks)]
 }

@@ -70,3 +70,19 @@ func TestClientNetworks(t *testing.T) {
 		t.Errorf("got %v, want %s", got, want)
 	}
 }
+
+// A trial can take seconds, while the loss of a route is an outage.
+func TestRoutesAreLookedUpDuringATrial(t *testing.T) {
+	now := time.Hour
+	keeper := &readinessKeeper{cluster: &clusterCache{}}
+	keeper.now = func() time.Duration { return now }
+	keeper.mu.Lock()
+	defer keeper.mu.Unlock()
+
+	before := keeper.current()
+	keeper.cluster.cluster.Spec.SourceRanges = []string{"192.0.2.0/24"}
+	now += needRoutes.Within
+	if after := keeper.current(); after.Networks == before.Networks {
+		t.Errorf("the routes are still those of the earlier spec: %+v", after)
+	}
+}
