@@ -41,9 +41,16 @@ var slowTables = map[byte]float64{
 	operationsTag: 4 * 5 * 8,     // the rounds use fewer kinds, on the three clusters and the copy
 }
 
-// slowInventory is like slowTables, for the lines of inventoryScript. Raft keeps two snapshots of three files each, and
-// takes the second only after 16,384 entries.
-var slowInventory = map[string]float64{"files in /var/lib/pgctl/raft/": 7 + 2*3}
+// inventoryLimit is like slowTables, for a line of inventoryScript. It returns 0 for what should settle early.
+func inventoryLimit(name string) float64 {
+	switch {
+	case name == "files in /var/lib/pgctl/raft/":
+		return 7 + 2*3 // two snapshots, of which Raft takes the second only after 16,384 entries
+	case strings.HasPrefix(name, "MiB of WAL"):
+		return 128 + 2*96 // wal_keep_size, and the two checkpoint cycles of shortWAL that a standby may retain
+	}
+	return 0
+}
 
 // daemonMetrics has the tolerances of the metrics that tell a daemon's leaks.
 var daemonMetrics = map[string]float64{
@@ -171,14 +178,14 @@ func (a *aging) readMachine(ctx context.Context, h hosts.Host) ([]reading, error
 	for name, value := range parseValues(text) {
 		tolerance := 2.0
 		if strings.HasPrefix(name, "MiB") {
-			tolerance = 48 // three WAL segments
+			tolerance = 16
 		}
 		readings = append(readings, reading{
 			gauge:     h.Name + " " + name,
 			life:      strconv.Itoa(a.replaced[h.Name]),
 			value:     value,
 			tolerance: tolerance,
-			limit:     slowInventory[name],
+			limit:     inventoryLimit(name),
 		})
 	}
 	return readings, nil
