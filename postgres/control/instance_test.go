@@ -99,6 +99,16 @@ func testHealthWithLockedCatalog(t *testing.T, n *node) {
 	if waiting > 2 {
 		t.Errorf("%d logins are waiting; the second probe should have waited for those of the first", waiting)
 	}
+
+	late, cancel := context.WithTimeout(n.c.ctx, 250*time.Millisecond)
+	defer cancel()
+	if err := n.ExecInSession(late, "select from pg_authid"); err == nil {
+		t.Error("a locked catalog was read")
+	}
+	if h := n.HealthProbe(n.c.ctx); h.Unanswered {
+		t.Errorf("a statement that began shortly before its deadline has cost the session: %+v", h)
+	}
+
 	_, err = conn.Exec(n.c.ctx, "rollback")
 	n.must(err)
 	if h := n.HealthProbe(n.c.ctx); len(h.Errors) > 0 {

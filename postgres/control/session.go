@@ -16,6 +16,9 @@ import (
 // queryTimeout bounds each exchange with PostgreSQL, so that a hung instance cannot block the agent.
 const queryTimeout = time.Second
 
+// lockWaitTime is long enough for the lock_timeout of the agent's session to end a statement.
+const lockWaitTime = 600 * time.Millisecond
+
 // Open opens a superuser session with the application_name name. It has the settings of session.Agent, which extra
 // overrides. If superusers have taken even the reserved connections, a WAL sender serves the session (fact P14), and
 // only the simple query protocol works. The caller must close the session.
@@ -108,7 +111,28 @@ func (i *Instance) session(ctx context.Context, f func(context.Context, *pgx.Con
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+
+	// A deadline closes the connection, which could not be opened again while a catalog is locked. So a statement that
+	// begins late still gets the time to fail by its lock_timeout.
+	if deadline, _ := ctx.Deadline(); i.conn != nil && ctx.Err() == nil && time.Until(deadline) < lockWaitTime {
+		ctx, cancel = replaceDeadline(ctx, lockWaitTime)
+		defer cancel()
+	}
 	return i.useSession(ctx, f)
+}
+
+// replaceDeadline returns a context that ends after timeout, or when parent is canceled before its own deadline.
+func replaceDeadline(parent context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(parent), timeout)
+	stop := context.AfterFunc(parent, func() {
+		if errors.Is(parent.Err(), context.Canceled) {
+			cancel()
+		}
+	})
+	return ctx, func() {
+		stop()
+		cancel()
+	}
 }
 
 // patientSession is like session, but f continues after a timeout, and so the connection survives. If it returns an
