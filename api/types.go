@@ -322,6 +322,8 @@ type LiveStatus struct {
 	FailsafePrimary model.Incarnation `json:"failsafePrimary,omitempty"` // primary whose failsafe check includes it
 	// Epoch is that of the leadership which the instance follows. It may be ahead of a reader's copy of the store.
 	Epoch model.Epoch `json:"-"`
+	// ProbeUnanswered is true if a standby has just tried to log in to the primary, and got neither a response nor WAL.
+	ProbeUnanswered bool `json:"-"`
 	// PortError says which hosts cannot open a connection to the instance's port, if none that tried could.
 	PortError string `json:"portError,omitempty"`
 	// Readiness is what the instance has found when it last tried its next steps.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/lab/hosts"
 )
 
@@ -32,6 +33,10 @@ func hangScenarios() []Scenario {
 			Name: "all processes of the primary's host frozen", MaxGap: 30 * time.Second, fault: freezeProcesses,
 			// The election begins after 10 s, just when H1 does.
 			causes: slices.Concat(primaryLost, codes{"election-running", "promotion-running"}),
+		},
+		{
+			Name: "all processes of the primary's host frozen, 5 s", MaxGap: 30 * time.Second, causes: primaryLost,
+			fault: freezeProcessesBriefly,
 		},
 	}
 }
@@ -81,6 +86,17 @@ func freezeProcesses(ctx context.Context, r *run) error {
 		return err
 	}
 	if err := r.waitForWrites(ctx); err != nil {
+		return err
+	}
+	return r.Lab.Thaw(ctx, r.primaryHost())
+}
+
+// freezeProcessesBriefly is like freezeProcesses, but ends before the election would begin.
+func freezeProcessesBriefly(ctx context.Context, r *run) error {
+	if err := r.Lab.FreezeProcesses(ctx, r.primaryHost()); err != nil {
+		return err
+	}
+	if err := harness.Sleep(ctx, 5*time.Second); err != nil {
 		return err
 	}
 	return r.Lab.Thaw(ctx, r.primaryHost())

@@ -175,6 +175,7 @@ func (l *Live) observed(cluster string) []api.LiveStatus {
 			live.Activity = r.Report.Detail // the lag behind a repository
 		}
 		live.Lagging = r.Report.Lagging(node.LagLimit(state.SettingValue, c.Spec.Tags[live.Instance]), workingLSN)
+		live.ProbeUnanswered = probedInVain(&r, &leadership)
 		if r.Report.ReplayPaused {
 			live.Activity = "WAL replay is paused"
 		} else if live.Lagging {
@@ -187,6 +188,13 @@ func (l *Live) observed(cluster string) []api.LiveStatus {
 		all = append(all, live)
 	}
 	return all
+}
+
+// probedInVain returns api.LiveStatus.ProbeUnanswered.
+func probedInVain(r *node.InstanceReport, l *model.Leadership) bool {
+	p := r.Report.Probe
+	isRecent := p != nil && p.Primary == l.Primary && p.Epoch == l.Epoch && p.Age+r.Age <= ha.ConfirmedHangTimeout
+	return isRecent && !p.Answered && !p.Refused && !p.Progress
 }
 
 // sentSinceReport returns how much WAL a standby has flushed since its report, as far as the senders of the primary

@@ -335,6 +335,11 @@ func (h *Check) checkPrimary(primary *model.Instance) {
 	onlyDaemonIsDown := failed && h.Unreachable(primary.Incarnation) && len(streaming) > 0 && len(streaming) >= rule.Acks
 
 	switch {
+	case onlyDaemonIsDown && h.allProbedInVain(streaming): // their connections outlast a frozen sender
+		p.Code = codePrimaryUnresponsive
+		p.Message = "primary " + primary.Name + " is not responding"
+		p.Reason = text + ", and PostgreSQL does not answer its standbys"
+		p.Hint = "look for stopped or hung processes on host " + primary.Host
 	case onlyDaemonIsDown && live.DiskLevel == disk.Full:
 		h.explainUnattendedRefusal(&p, primary)
 	case onlyDaemonIsDown:
@@ -376,6 +381,10 @@ func (h *Check) checkPrimary(primary *model.Instance) {
 	}
 
 	h.Add(p)
+}
+
+func (h *Check) allProbedInVain(standbys []model.Incarnation) bool {
+	return !slices.ContainsFunc(standbys, func(i model.Incarnation) bool { return !h.live[i].ProbeUnanswered })
 }
 
 // explainUnresponsive completes p for an open primary that fails to answer the agent.

@@ -136,6 +136,15 @@ func TestHealth(t *testing.T) {
 			"shop-1 on host db1",
 		},
 		{
+			"all processes of the primary frozen", 3, func(v *health.View) {
+				healthtest.StopHeartbeats(v, 1)
+				v.Live[1].ProbeUnanswered = true
+				v.Live[2].ProbeUnanswered = true
+			}, api.LevelDown,
+			[]string{"shop-1 is not responding", "PostgreSQL does not answer its standbys"},
+			"shop-1 on host db1",
+		},
+		{
 			"primary dead", 3, func(v *health.View) {
 				healthtest.StopHeartbeats(v, 1)
 				v.Live[1].Streaming, v.Live[2].Streaming = false, false

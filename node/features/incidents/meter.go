@@ -39,6 +39,8 @@ type sample struct {
 	planned bool // work that stops the primary is running
 	// preparing is true while the primary is still open for a switchover. The status then omits its faults.
 	preparing bool
+	// unanswered is true if a standby has tried the primary in vain, which takes longer than a moment.
+	unanswered bool
 	// doubt is how long the primary has been silent, or something has been waiting for it. A fault is older by that
 	// much than the status which shows it.
 	doubt time.Duration
@@ -56,7 +58,7 @@ type outage struct {
 	ended     time.Duration // when the cluster ceased to be down; 0 while it is
 	index     uint64        // of the store, when it was noticed
 	cause     api.Problem
-	certain   bool // it is more than one sample, such as the first report of a restarted daemon
+	certain   bool // it is more than a moment, such as the first report of a restarted daemon
 	announced bool
 }
 
@@ -98,7 +100,7 @@ func (m *meter) add(s sample) *notice {
 
 // extend begins or continues an outage.
 func (m *meter) extend(s sample, newPrimary bool) {
-	certain := m.outage != nil || newPrimary
+	certain := m.outage != nil || newPrimary || s.unanswered
 	if m.outage == nil {
 		m.outage = &outage{began: min(m.servedAt, s.at-probeDelays[s.cause.Code].begin), index: s.index}
 	}

@@ -15,6 +15,7 @@ import (
 //	.  clients are served
 //	?  the cluster is not down, but the primary has shown no life since the last "." or "D"
 //	D  the cluster is down
+//	!  the cluster is down, and a standby has tried the silent primary in vain
 //	p  a switchover is being prepared
 //	N  clients are served by a new primary
 func TestMeter(t *testing.T) {
@@ -31,6 +32,7 @@ func TestMeter(t *testing.T) {
 		"a long preparation":         {"..ppppppppDN...", nil},
 		"a switchover as the remedy": {"..DDDDppppDN...", []string{"outage.ended 4800"}},
 		"a daemon restarts":          {"..????????????D...", nil},
+		"a freeze, seen once":        {"..???????!...", []string{"outage.ended 4300"}},
 		"the beginning is unknown":   {"DDDDDDDDDDDD...", nil},
 	} {
 		var m meter
@@ -38,10 +40,11 @@ func TestMeter(t *testing.T) {
 		s := sample{at: time.Hour, cause: api.Problem{Code: "x"}}
 		for _, letter := range test.script {
 			s.at += busyInterval
-			s.down = letter == 'D'
+			s.down = letter == 'D' || letter == '!'
+			s.unanswered = letter == '!'
 			s.preparing = letter == 'p'
 			s.doubt += busyInterval
-			if letter != '?' {
+			if letter != '?' && letter != '!' {
 				s.doubt = 0
 			}
 			if letter == 'N' {

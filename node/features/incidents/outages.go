@@ -198,6 +198,7 @@ func sampleOf(status api.ClusterStatus, l *model.Leadership, live []api.LiveStat
 	if s.down {
 		s.cause = status.Problems[0]
 		s.planned = !s.cause.RootCause && slices.ContainsFunc(status.Operations, stopsPrimary)
+		s.unanswered = slices.ContainsFunc(live, func(i api.LiveStatus) bool { return i.ProbeUnanswered })
 		return s
 	}
 
