@@ -169,6 +169,11 @@ func (h *Check) checkStandby(i *model.Instance) {
 			p.SilentHost = reported
 			p.Reason = strings.TrimSuffix(p.Reason+"; "+h.Outlook[i.Name], "; ")
 		}
+	case live.Access.Unanswered && live.State != api.StateCreating: // one that is starting answers with an error
+		p.Code = codeStandbyFailed
+		p.Message = i.Name + " is not responding"
+		p.Reason = "new connections get no answer"
+		p.Hint = "look for stopped or hung processes of PostgreSQL on host " + i.Host
 	case live.State == api.StateCreating || live.State == api.StateStarting:
 		p.Code = codeStandbyStarting
 		p.Message = i.Name + " is not ready yet"
@@ -176,11 +181,6 @@ func (h *Check) checkStandby(i *model.Instance) {
 		if live.LastError != "" {
 			p.Reason = strings.TrimPrefix(p.Reason+"; the last attempt failed: "+live.LastError, "; ")
 		}
-	case live.Access.Unanswered:
-		p.Code = codeStandbyFailed
-		p.Message = i.Name + " is not responding"
-		p.Reason = "new connections get no answer"
-		p.Hint = "look for stopped or hung processes of PostgreSQL on host " + i.Host
 	case live.Epoch > h.Leadership.Epoch: // it takes part in a switchover or election that this view does not have yet
 		return
 	case h.Leadership.Phase == model.Steady && !live.Streaming && !h.Unreachable(h.Leadership.Primary):

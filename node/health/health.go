@@ -449,7 +449,8 @@ func (h *Check) explainBlockedCommits(p *api.Problem, primary *model.Instance, s
 func (h *Check) allWork(incarnations []model.Incarnation) bool {
 	return !slices.ContainsFunc(h.Instances, func(i *model.Instance) bool {
 		_, failed := h.failure(i)
-		return failed && slices.Contains(incarnations, i.Incarnation)
+		hangs := h.live[i.Incarnation].Access.Unanswered
+		return (failed || hangs) && slices.Contains(incarnations, i.Incarnation)
 	})
 }
 

@@ -131,6 +131,17 @@ func TestHealth(t *testing.T) {
 			"shop-2 on host db2; shop-3 on host db3",
 		},
 		{
+			"commits are blocked by hung standbys", 3, func(v *health.View) {
+				for _, n := range []int{1, 2} {
+					v.Live[n].State = api.StateStarting
+					v.Live[n].Streaming = false
+					v.Live[n].Access.Unanswered = true
+				}
+			}, api.LevelDown,
+			[]string{"commits are blocked", "shop-2 is not responding", "hung processes of PostgreSQL on host db3"},
+			"shop-2 on host db2; shop-3 on host db3",
+		},
+		{
 			"daemon of the primary dead", 3, func(v *health.View) { healthtest.StopHeartbeats(v, 1) }, api.LevelDegraded,
 			[]string{"but PostgreSQL is still running", "start pgctl on host db1"},
 			"shop-1 on host db1",
