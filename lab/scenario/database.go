@@ -113,7 +113,9 @@ func clearSyncStandbyNames(ctx context.Context, r *run) error {
 func promoteManually(ctx context.Context, r *run) error {
 	m := r.before.standbys()[0]
 	data := fmt.Sprintf("/var/lib/pgctl/instances/%s/%s/pgdata", m.name, m.incarnation)
-	err := r.exec(ctx, m.host, "runuser", "-u", r.osUser(), "--", pgBinDir+"pg_ctl", "promote", "-D", data)
+
+	// pgctl may stop the instance before pg_ctl would see it promoted.
+	err := r.exec(ctx, m.host, "runuser", "-u", r.osUser(), "--", pgBinDir+"pg_ctl", "promote", "--no-wait", "-D", data)
 	if err != nil {
 		return err
 	}

@@ -23,7 +23,7 @@ func hangScenarios() []Scenario {
 		},
 		{
 			Name: "PostgreSQL hangs on both standbys", NoFailover: true, MaxGap: failoverGap, causes: standbysLost,
-			fault: hangPostgres(selectStandbys),
+			commitsAlone: true, fault: hangPostgres(selectStandbys),
 		},
 		{
 			Name: "PostgreSQL crashes on both standbys", NoFailover: true, MaxGap: failoverGap, causes: standbysLost,
