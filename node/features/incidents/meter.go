@@ -20,7 +20,7 @@ type probeDelay struct{ begin, end time.Duration }
 
 // probeDelays lists the problems that only such a probe can find.
 var probeDelays = map[model.ProblemCode]probeDelay{
-	"primary-port-unreachable": {begin: 2 * time.Second},
+	"primary-port-unreachable": {begin: 2500 * time.Millisecond},
 	"primary-no-route":         {begin: time.Second},
 	"logins-failing":           {begin: 2 * time.Second},
 	"logins-slow":              {begin: model.BlockedAfter + busyInterval},
