@@ -335,19 +335,8 @@ func (h *Check) checkPrimary(primary *model.Instance) {
 	onlyDaemonIsDown := failed && h.Unreachable(primary.Incarnation) && len(streaming) > 0 && len(streaming) >= rule.Acks
 
 	switch {
-	case onlyDaemonIsDown && h.allProbedInVain(streaming): // their connections outlast a frozen sender
-		p.Code = codePrimaryUnresponsive
-		p.Message = "primary " + primary.Name + " is not responding"
-		p.Reason = text + ", and PostgreSQL does not answer its standbys"
-		p.Hint = "look for stopped or hung processes on host " + primary.Host
-	case onlyDaemonIsDown && live.DiskLevel == disk.Full:
-		h.explainUnattendedRefusal(&p, primary)
 	case onlyDaemonIsDown:
-		p.Level = api.LevelDegraded
-		p.Code = codePrimaryDaemonUnreachable
-		p.Message = "the primary's daemon is unreachable, but PostgreSQL is still running"
-		p.Reason = text
-		p.Hint = "start pgctl on host " + primary.Host
+		h.explainUnattended(&p, primary, streaming)
 	case h.isFull(primary):
 		h.explainFullPrimary(&p, primary)
 	case failed:
@@ -381,6 +370,26 @@ func (h *Check) checkPrimary(primary *model.Instance) {
 	}
 
 	h.Add(p)
+}
+
+// explainUnattended completes p for a primary whose daemon is unreachable, although enough standbys stream from it.
+func (h *Check) explainUnattended(p *api.Problem, primary *model.Instance, streaming []model.Incarnation) {
+	text, _ := h.failure(primary)
+	switch {
+	case h.allProbedInVain(streaming): // their connections outlast a frozen sender
+		p.Code = codePrimaryUnresponsive
+		p.Message = "primary " + primary.Name + " is not responding"
+		p.Reason = text + ", and PostgreSQL does not answer its standbys"
+		p.Hint = "look for stopped or hung processes on host " + primary.Host
+	case h.live[primary.Incarnation].DiskLevel == disk.Full:
+		h.explainUnattendedRefusal(p, primary)
+	default:
+		p.Level = api.LevelDegraded
+		p.Code = codePrimaryDaemonUnreachable
+		p.Message = "the primary's daemon is unreachable, but PostgreSQL is still running"
+		p.Reason = text
+		p.Hint = "start pgctl on host " + primary.Host
+	}
 }
 
 func (h *Check) allProbedInVain(standbys []model.Incarnation) bool {
