@@ -114,16 +114,21 @@ func (i *Instance) session(ctx context.Context, f func(context.Context, *pgx.Con
 
 	// A deadline closes the connection, which could not be opened again while a catalog is locked. So a statement that
 	// begins late still gets the time to fail by its lock_timeout.
-	if deadline, _ := ctx.Deadline(); i.conn != nil && ctx.Err() == nil && time.Until(deadline) < lockWaitTime {
-		ctx, cancel = replaceDeadline(ctx, lockWaitTime)
+	if i.conn != nil && ctx.Err() == nil {
+		ctx, cancel = extendDeadline(ctx, lockWaitTime)
 		defer cancel()
 	}
 	return i.useSession(ctx, f)
 }
 
-// replaceDeadline returns a context that ends after timeout, or when parent is canceled before its own deadline.
-func replaceDeadline(parent context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(parent), timeout)
+// extendDeadline returns a context like parent, which has a deadline, but with at least minimum left until it.
+func extendDeadline(parent context.Context, minimum time.Duration) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(parent), minimum)
+	original, _ := parent.Deadline()
+	if extended, _ := ctx.Deadline(); extended.Before(original) {
+		return parent, cancel
+	}
+
 	stop := context.AfterFunc(parent, func() {
 		if errors.Is(parent.Err(), context.Canceled) {
 			cancel()
