@@ -22,8 +22,8 @@ var (
 		"quorum-lost", "primary-unavailable", "commits-blocked", "election-running", "election-blocked",
 		"promotion-running", "primary-closed", "primary-unresponsive", "comparison-running",
 	}
-	// networkLost adds the diagnosis for a standby whose probes are lost, while its heartbeats get through.
-	networkLost = slices.Concat(allLost, codes{"hosts-partitioned"})
+	// networkLost adds the diagnoses for a host whose probes or transfers are lost, while its heartbeats get through.
+	networkLost = slices.Concat(allLost, codes{"hosts-partitioned", "link-faulty"})
 )
 
 // All returns all scenarios.

@@ -140,7 +140,7 @@ func (h *Check) isReadySuccessor(i *model.Instance) bool {
 	return eligible && current && ready && live.PortError == "" && !slices.ContainsFunc(h.Live, hasBetterRoutes)
 }
 
-const linkHint = "check the MTU of its interface, switch port and tunnels"
+const linkHint = "check its interface, switch port and tunnels for a wrong MTU and for dropped packets"
 
 // checkLink reports the host of an instance if its link carries no data.
 func (h *Check) checkLink(i *model.Instance) {
