@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -221,7 +222,8 @@ func (a *aging) stopTenants() {
 	}
 }
 
-// restorableMoment draws a moment from the later half of the newest recovery window, whose start may expire any time.
+// restorableMoment draws a moment of the newest recovery window. It lies after the newest backup, since all that is
+// earlier expires as soon as the next one ends.
 func (a *aging) restorableMoment(ctx context.Context, t *tenant) (at time.Time, err error) {
 	err = awaitLong(ctx, "a recovery window", func(ctx context.Context) error {
 		backups, err := a.env.api.Backups(ctx, t.name, client.ReadOptions{})
@@ -233,11 +235,14 @@ func (a *aging) restorableMoment(ctx context.Context, t *tenant) (at time.Time, 
 		}
 
 		window := backups.Windows[len(backups.Windows)-1]
-		half := window.End.Time.Sub(window.Start.Time) / 2
-		at = window.End.Time.Add(-time.Duration(a.rng.Float64() * float64(half)))
-		if at.Before(a.began) {
-			return errors.New("it ends before the first round")
+		newest := backups.Backups[len(backups.Backups)-1]
+		from := slices.MaxFunc([]time.Time{window.Start.Time, newest.Finished, a.began}, time.Time.Compare)
+		length := window.End.Time.Sub(from)
+		if length <= 0 {
+			return errors.New("it does not reach beyond the newest backup and the first round yet")
 		}
+
+		at = from.Add(time.Duration(a.rng.Int64N(int64(length))))
 		return nil
 	})
 	return at, err
