@@ -35,11 +35,11 @@ func (h *Handle) TryStart(ctx context.Context) error {
 		return err
 	}
 
-	dir := filepath.Join(h.Dir(), "start-check-"+rand.Text())
-	if err := userfs.Own.Mkdir(dir); err != nil {
+	dir, err := h.makeTrialDir()
+	if err != nil {
 		return err
 	}
-	defer func() { _ = userfs.Own.RemoveAll(dir) }() // otherwise it goes with the instance
+	defer func() { _ = userfs.Own.RemoveAll(dir) }() // otherwise the next daemon does it
 	if err := h.copyStartFiles(dir); err != nil {
 		return err
 	}
@@ -49,11 +49,27 @@ func (h *Handle) TryStart(ctx context.Context) error {
 	if h.Replaced { // its configuration names the TLS files by their former paths
 		args = append(args, "-c", "ssl=off")
 	}
-	err := h.runConfined(ctx, dir, "", args...)
+	err = h.runConfined(ctx, dir, "", args...)
 	if failed, ok := errors.AsType[*toolError](err); ok && failed.message() != "" {
 		return errors.New(strings.ReplaceAll(failed.message(), dir, h.PGData())) // the original needs the repair
 	}
 	return err
+}
+
+// makeTrialDir creates a directory for one call of TryStart, and removes those of daemons that were killed during one.
+func (h *Handle) makeTrialDir() (string, error) {
+	prefix := filepath.Join(h.Dir(), "start-check-")
+	own := fmt.Sprint(prefix, os.Getpid(), "-")
+
+	existing, _ := userfs.Own.Glob(prefix + "*") // the pattern is valid
+	for _, dir := range existing {
+		if !strings.HasPrefix(dir, own) {
+			_ = userfs.Own.RemoveAll(dir) // otherwise the next trial does it
+		}
+	}
+
+	dir := own + rand.Text()
+	return dir, userfs.Own.Mkdir(dir)
 }
 
 // checkDataDirectory applies the rules of PostgreSQL's checkDataDir, which a postmaster on a copy cannot.

@@ -23,6 +23,7 @@ func TestTryStart(t *testing.T) {
 func checkTryStart(t *testing.T, c *cluster) {
 	a := c.node(1)
 	c.startPrimary(a)
+	a.must(os.MkdirAll(filepath.Join(a.Dir(), "start-check-0-OF-A-KILLED-DAEMON", "global"), 0o700))
 	a.must(errors.Join(a.TryStart(c.ctx), a.TryPromotion(c.ctx), a.TryWALReceiver()))
 
 	auto := filepath.Join(a.PGData(), "postgresql.auto.conf")
