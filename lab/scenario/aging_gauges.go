@@ -32,6 +32,10 @@ const (
 	leadershipsTag = 4
 	eventsTag      = 7
 	operationsTag  = 24
+
+	// maxPacks is the limit of a series. The writers' rows never change, so each backup leaves a pack in use, until there
+	// are 256 such ancestors. Three more backups are kept, and none has more than four packs.
+	maxPacks = 256 + 3*4
 )
 
 // slowTables has the limits of the tables that take longer than an aging to fill up, by tag. The store keeps 1,000
@@ -46,6 +50,8 @@ func inventoryLimit(name string) float64 {
 	switch {
 	case name == "files in /var/lib/pgctl/raft/":
 		return 7 + 2*3 // two snapshots, of which Raft takes the second only after 16,384 entries
+	case name == "files in /var/lib/pgctl/instances/":
+		return 130 + 3*36 // the reserve, and all that three instances can have; each kind must also settle
 	case strings.HasPrefix(name, "MiB of WAL"):
 		return 128 + 2*96 // wal_keep_size, and the two checkpoint cycles of shortWAL that a standby may retain
 	}
@@ -203,14 +209,14 @@ func parseValues(text string) map[string]float64 {
 	return values
 }
 
-// readRepository counts the files below each entry of the repository. The history of each timeline is kept for good.
+// readRepository counts the files of each kind below each entry of the repository. The history of each timeline is kept
+// for good.
 func readRepository(root string) ([]reading, error) {
 	counts := map[string]float64{}
 	err := filepath.WalkDir(root, func(path string, entry fs.DirEntry, err error) error {
 		below, ok := strings.CutPrefix(path, root+"/")
 		if ok && !entry.IsDir() && filepath.Ext(path) != ".history" {
-			top, _, _ := strings.Cut(below, "/")
-			counts["files in the repository's "+top]++
+			counts[kindOfFile(below)]++
 		}
 		if errors.Is(err, fs.ErrNotExist) { // it has just expired
 			return nil
@@ -218,11 +224,26 @@ func readRepository(root string) ([]reading, error) {
 		return err
 	})
 
-	readings := []reading{{gauge: "entries of the repository", value: float64(len(counts))}}
-	for gauge, count := range counts {
-		readings = append(readings, reading{gauge: gauge, value: count, tolerance: 10})
+	readings := []reading{{gauge: "kinds of files in the repository", value: float64(len(counts)), tolerance: 2}}
+	for kind, count := range counts {
+		r := reading{gauge: "files in the repository's " + kind, value: count, tolerance: 10}
+		if strings.HasSuffix(kind, "/packs-") {
+			r.limit = maxPacks
+		}
+		readings = append(readings, r)
 	}
 	return readings, err
+}
+
+// kindOfFile turns a path in the repository, NAME/UID/DIRECTORY/FILE, into NAME/DIRECTORY without its time or number.
+// So WAL and snapshots are of the kind "NAME/".
+func kindOfFile(path string) string {
+	name, rest, _ := strings.Cut(path, "/")
+	_, rest, _ = strings.Cut(rest, "/")
+	if end := strings.IndexAny(rest, "/0123456789"); end >= 0 {
+		rest = rest[:end]
+	}
+	return name + "/" + rest
 }
 
 // judge reports the trend of each gauge, and fails for those that keep growing.
