@@ -34,7 +34,7 @@ func outageServices(env feature.Env, reporter backend.Reporter) []service.Servic
 		return nil
 	}
 
-	w := &watcher{env: env, reporter: reporter, batches: make(chan []notice)}
+	w := &watcher{env: env, reporter: reporter, batches: make(chan []notice), startedAt: clock.SinceBoot()}
 	return []service.Service{
 		{Name: "outages", Run: w.watch},
 		{Name: "outage-events", Run: w.record},
@@ -56,8 +56,9 @@ type watcher struct {
 	due      []notice
 
 	unseen    map[model.ClusterID]*unseen
+	startedAt time.Duration // when this daemon started
 	markedAt  time.Duration // see readMark; 0 once this daemon has seen
-	sightedAt time.Time     // when the last blindness ended
+	sightedAt time.Duration // when the last blindness ended
 }
 
 // watched is what a server remembers about one cluster.
@@ -108,14 +109,14 @@ func (w *watcher) loseSight() {
 }
 
 // regainSight prepares the estimates for the time before this daemon started.
-func (w *watcher) regainSight(state *raftstore.State) {
+func (w *watcher) regainSight(state *raftstore.State, now time.Duration) {
 	if w.markedAt != 0 {
 		for c := range state.Clusters() {
-			w.unseen[c.ID] = &unseen{servedAt: w.markedAt}
+			w.unseen[c.ID] = &unseen{servedAt: w.markedAt, startedAt: w.startedAt}
 		}
 	}
 	w.markedAt = 0
-	w.sightedAt = time.Now()
+	w.sightedAt = now
 	w.sees.Store(true)
 }
 
@@ -138,7 +139,7 @@ func (w *watcher) sampleAll(state *raftstore.State, now time.Duration) {
 	}
 
 	if w.clusters == nil {
-		w.regainSight(state)
+		w.regainSight(state, now)
 	}
 	previous := w.clusters
 	estimates := w.unseen
@@ -184,9 +185,8 @@ func (w *watcher) sampleAll(state *raftstore.State, now time.Duration) {
 
 // estimate makes the event due for an outage that began while this server was blind, if there was one.
 func (w *watcher) estimate(u *unseen, state *raftstore.State, cluster string, now time.Duration) {
-	wall := time.Now()
 	events := log(state.Events(raftstore.EventFilter{Cluster: cluster}))
-	if e, ok := u.conclude(events.between(w.sightedAt.Add(-sightDelay), wall), now, wall); ok {
+	if e, ok := u.conclude(events, w.sightedAt, now, time.Now()); ok {
 		e.Cluster = cluster
 		w.due = append(w.due, notice{event: e, index: state.Index(), at: now})
 	}

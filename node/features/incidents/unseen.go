@@ -32,7 +32,8 @@ const (
 // unseen is what a server knows about one cluster, from when it became blind until it sees the cluster serve again.
 // Times are since its boot, and can be negative.
 type unseen struct {
-	servedAt time.Duration // the last time at which clients are known to have been served
+	servedAt  time.Duration // the last time at which clients are known to have been served
+	startedAt time.Duration // when this daemon started, if servedAt is from markFile; otherwise 0
 
 	failingAt   time.Duration // since when the primary has reported that it does not serve, or 0
 	failed      bool          // it has done so for longer than the first reports of a restarted daemon do
@@ -81,25 +82,34 @@ func showService(reports []api.LiveStatus) bool {
 	return slices.ContainsFunc(reports, func(l api.LiveStatus) bool { return commits(l) || l.Streaming })
 }
 
-// conclude returns the event of the outage, or false if there is no evidence of one. recent has the events since the
-// blindness has ended, and wall is the time of day that corresponds to now.
-func (u *unseen) conclude(recent log, now time.Duration, wall time.Time) (model.Event, bool) {
-	ended := now
+// conclude returns the event of the outage, or false if there is no evidence of one. events is the log of the cluster,
+// sightedAt is when the blindness has ended, and wall is the time of day that corresponds to now.
+func (u *unseen) conclude(events log, sightedAt, now time.Duration, wall time.Time) (model.Event, bool) {
+	timeOfDay := func(t time.Duration) time.Time { return wall.Add(t - now) }
+
+	// The mark lags, and goes back in time with its host. Whatever was recorded before this daemon started was watched.
+	from := timeOfDay(u.servedAt)
+	if watched := events.between(from, timeOfDay(u.startedAt)); len(watched) > 0 {
+		from = watched.last().At
+	}
+	recent := events.between(timeOfDay(max(sightedAt-sightDelay, u.startedAt)), wall)
+
+	ended := wall
 	switch {
 	case slices.ContainsFunc(recent, givesPrimary):
 	case !u.failed:
 		return model.Event{}, false
 	case u.recoveredAt != 0:
-		ended = u.recoveredAt
+		ended = timeOfDay(u.recoveredAt)
 	}
 
-	length := (ended - u.servedAt).Round(100 * time.Millisecond)
+	length := ended.Sub(from).Round(100 * time.Millisecond)
 	return model.Event{
 		Severity: model.SeverityInfo,
 		Kind:     model.EventOutageEnded,
 		OutageMs: length.Milliseconds(),
 		Message:  "the cluster is accepting writes after up to about " + formatWait(length) + "; no server could watch",
-		Details:  model.EventDetails{EstimatedFrom: wall.Add(u.servedAt - now).UTC()},
+		Details:  model.EventDetails{EstimatedFrom: from.UTC()},
 	}, length >= shortestOutage
 }
 
