@@ -25,7 +25,7 @@ const BlockedAfter = 2 * time.Second
 type CatalogLock struct {
 	Catalog string `json:"catalog"`
 	PID     int    `json:"pid"` // of the holder; 0 for a prepared transaction
-	// WaitedMs is the longest wait, in steps of 500 ms up to BlockedAfter.
+	// WaitedMs is the longest wait, in steps of 500 ms.
 	WaitedMs int64 `json:"waitedMs"`
 	// OnlyPostgres is true if the lock affects only the database postgres.
 	OnlyPostgres bool `json:"onlyPostgres,omitempty"`

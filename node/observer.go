@@ -100,7 +100,8 @@ func StalledFor(r *ha.Report) time.Duration {
 		return 0
 	}
 
-	login := time.Duration(r.Details.Access.Lock.WaitedMs) * time.Millisecond
+	// A lock in the database postgres can last long, while all other clients are served.
+	login := min(time.Duration(r.Details.Access.Lock.WaitedMs)*time.Millisecond, model.BlockedAfter)
 	check := r.HealthCheckAge - r.StarvedFor - ha.CheckInterval
 	if r.Writing && !r.Frozen { // as right after a start, before the first check
 		check = 0

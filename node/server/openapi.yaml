@@ -3522,7 +3522,7 @@ components:
       properties:
         catalog: {type: string}
         pid: {type: integer, description: of the holder; 0 for a prepared transaction}
-        waitedMs: {type: integer, description: '`waitedMs` is the longest wait, in steps of 500 ms up to BlockedAfter.'}
+        waitedMs: {type: integer, description: '`waitedMs` is the longest wait, in steps of 500 ms.'}
         onlyPostgres: {type: boolean, description: '`onlyPostgres` is true if the lock affects only the database postgres.'}
     CatchUp:
       type: object

@@ -73,7 +73,7 @@ func (i *Instance) CatalogLock(ctx context.Context) (model.CatalogLock, error) {
 			return model.CatalogLock{
 				Catalog:      cmp.Or(name, fmt.Sprint("system relation ", w.Relation)),
 				PID:          *w.Holder,
-				WaitedMs:     min(w.Ms/500*500, model.BlockedAfter.Milliseconds()),
+				WaitedMs:     w.Ms / 500 * 500,
 				OnlyPostgres: w.OnlyPostgres,
 			}, nil
 		}

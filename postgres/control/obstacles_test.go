@@ -45,6 +45,12 @@ func TestCatalogLockNamesTheHolder(t *testing.T) {
 		if lock.PID != int(holder.PgConn().PID()) || lock.OnlyPostgres != (catalog == "pg_class") {
 			t.Errorf("got %+v", lock)
 		}
+		if catalog == "pg_authid" {
+			eventually.True(t, "the wait is reported beyond the time from which it blocks", func() bool {
+				lock, _ = a.CatalogLock(c.ctx)
+				return lock.WaitedMs > model.BlockedAfter.Milliseconds()
+			})
+		}
 
 		_, err = holder.Exec(c.ctx, "commit")
 		a.must(err)

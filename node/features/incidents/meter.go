@@ -24,7 +24,6 @@ var probeDelays = map[model.ProblemCode]probeDelay{
 	"primary-no-route":         {begin: time.Second},
 	"logins-failing":           {begin: 2 * time.Second},
 	"logins-slow":              {begin: model.BlockedAfter + busyInterval},
-	"catalog-locked":           {begin: model.BlockedAfter + busyInterval},
 	"connections-exhausted":    {begin: time.Second, end: time.Second},
 }
 
@@ -35,8 +34,10 @@ type sample struct {
 	epoch model.Epoch // the last steady one
 	down  bool
 	// cause is the first problem of a cluster that is down.
-	cause   api.Problem
-	planned bool // work that stops the primary is running
+	cause api.Problem
+	// causeAge is how long the cause has lasted at least, if PostgreSQL tells. A busy host can be late to ask.
+	causeAge time.Duration
+	planned  bool // work that stops the primary is running
 	// preparing is true while the primary is still open for a switchover. The status then omits its faults.
 	preparing bool
 	// unanswered is true if a standby has tried the primary in vain, which takes longer than a moment.
@@ -106,6 +107,7 @@ func (m *meter) extend(s sample, newPrimary bool) {
 	}
 
 	o := m.outage
+	o.began = min(o.began, s.at-s.causeAge)
 	o.ended = 0
 	o.certain = certain
 	if o.cause.Code == "" || (s.cause.RootCause && !o.cause.RootCause) {

@@ -64,14 +64,23 @@ func TestMeter(t *testing.T) {
 
 // On a busy host, the first report of a wait can already be the one that makes the cluster count as down.
 func TestOutageIncludesTheWaitThatProvesIt(t *testing.T) {
-	for _, code := range []model.ProblemCode{"catalog-locked", "logins-slow"} {
+	for code, waited := range map[model.ProblemCode]time.Duration{
+		"catalog-locked": 5 * time.Second,
+		"logins-slow":    model.BlockedAfter,
+	} {
+		primary := api.LiveStatus{Instance: "orders-0"}
+		if code == "catalog-locked" {
+			primary.Access.Lock.WaitedMs = waited.Milliseconds()
+		}
+		status := api.ClusterStatus{Health: api.LevelDown, Problems: []api.Problem{{Code: code, Instance: "orders-0"}}}
+		s := sampleOf(status, &model.Leadership{}, []api.LiveStatus{primary})
+		s.at = time.Hour + busyInterval
+
 		var m meter
 		m.add(sample{at: time.Hour})
-		noticed := time.Hour + busyInterval
-		m.add(sample{at: noticed, down: true, cause: api.Problem{Code: code}})
-
-		if age := noticed - m.outage.began; age < model.BlockedAfter {
-			t.Errorf("%s: the outage is dated %s before it was noticed", code, age)
+		m.add(s)
+		if age := s.at - m.outage.began; age < waited {
+			t.Errorf("%s: the outage is dated %s before it was noticed, after a wait of %s", code, age, waited)
 		}
 	}
 }

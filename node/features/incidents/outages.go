@@ -197,6 +197,7 @@ func sampleOf(status api.ClusterStatus, l *model.Leadership, live []api.LiveStat
 	s := sample{epoch: l.SteadyEpoch, down: status.Health == api.LevelDown}
 	if s.down {
 		s.cause = status.Problems[0]
+		s.causeAge = ageOf(s.cause, live)
 		s.planned = !s.cause.RootCause && slices.ContainsFunc(status.Operations, stopsPrimary)
 		s.unanswered = slices.ContainsFunc(live, func(i api.LiveStatus) bool { return i.ProbeUnanswered })
 		return s
@@ -210,6 +211,15 @@ func sampleOf(status api.ClusterStatus, l *model.Leadership, live []api.LiveStat
 		s.planned = true
 	}
 	return s
+}
+
+// ageOf returns sample.causeAge.
+func ageOf(cause api.Problem, live []api.LiveStatus) time.Duration {
+	n := slices.IndexFunc(live, func(l api.LiveStatus) bool { return l.Instance == cause.Instance })
+	if cause.Code != "catalog-locked" || n < 0 {
+		return 0
+	}
+	return time.Duration(live[n].Access.Lock.WaitedMs+live[n].AgeMs) * time.Millisecond
 }
 
 func stopsPrimary(op model.Operation) bool {
