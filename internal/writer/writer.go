@@ -3,6 +3,7 @@
 package writer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,6 +29,7 @@ type Config struct {
 	Lookup         pgconn.LookupFunc // optional custom resolver
 	ConnectTimeout time.Duration     // per host in DSN; default 2s
 	WriteTimeout   time.Duration     // per row, after which the outcome is unknown; default 5s
+	RetryDelay     time.Duration     // after a failure to connect; default 50ms
 	Paused         func() bool       // optional; while true, connections stay open but idle
 	// Journal, if set, receives one line per acknowledgement: time received, time sent (both CLOCK_MONOTONIC
 	// nanoseconds), row ID, instance address and timeline.
@@ -199,7 +201,7 @@ func (w *Writer) reconnect(ctx context.Context, warned *bool) (*pgx.Conn, error)
 
 	conn, err := w.connect(ctx, warned)
 	if err != nil {
-		pause(ctx, retryInterval)
+		pause(ctx, cmp.Or(w.config.RetryDelay, retryInterval))
 	}
 	return conn, err
 }

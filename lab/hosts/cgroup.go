@@ -44,7 +44,30 @@ func (l *Lab) cgroupDirs(h Host) ([]string, error) {
 			all = append(all, filepath.Join(named, l.Name, h.Name))
 		}
 	}
+	if l.usesLegacyCPU() {
+		for _, mount := range legacyCPUMounts {
+			all = append(all, filepath.Join(mount, l.Name, h.Name))
+		}
+	}
 	return all, nil
+}
+
+// legacyCPUMounts have the CPU controllers of a machine with hybrid cgroups. systemd 252 uses both or neither.
+var legacyCPUMounts = []string{"/sys/fs/cgroup/cpu", "/sys/fs/cgroup/cpuacct"}
+
+// usesLegacyCPU reports whether the hosts get their CPU weights from the v1 controller.
+func (l *Lab) usesLegacyCPU() bool {
+	_, err := os.Stat(filepath.Join(legacyCPUMounts[0], "cpu.shares"))
+	return l.CPUWeights && err == nil
+}
+
+// initArguments returns the end of the command line of systemd-nspawn, which mounts v1 controllers read-only.
+func (l *Lab) initArguments() []string {
+	if !l.usesLegacyCPU() {
+		return []string{"--boot"}
+	}
+	const script = `for dir; do mount -o remount,bind,rw "$dir"; done; exec /lib/systemd/systemd`
+	return append([]string{"--kill-signal=SIGRTMIN+3", "sh", "-c", script, "sh"}, legacyCPUMounts...)
 }
 
 // writeCgroupFile writes an interface file of the host's v2 cgroup.
@@ -86,7 +109,10 @@ func (l *Lab) createCgroups(h Host) error {
 			return err
 		}
 	}
-	return nil
+	if !l.CPUWeights || l.usesLegacyCPU() {
+		return nil
+	}
+	return os.WriteFile(filepath.Join(filepath.Dir(groups[0]), "cgroup.subtree_control"), []byte("+cpu"), 0o644)
 }
 
 // removeCgroups removes the host's empty cgroups, and the lab's cgroup if no other host remains.

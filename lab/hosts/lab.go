@@ -43,6 +43,9 @@ type Config struct {
 	// Suites gives the Debian release of h1, h2 and so on. The last one also applies to all further hosts.
 	Suites     []Suite
 	FileSystem FileSystem // of the data disks
+	// CPUWeights gives each host an equal share of the CPUs, which its systemd divides by the weights of its units.
+	// Otherwise the kernel weighs the sessions of all hosts against each other.
+	CPUWeights bool
 }
 
 // Lab is a set of hosts. All its state is in its directory and in the kernel, so it outlives the process that
@@ -55,6 +58,7 @@ type Lab struct {
 	Bare   bool   `json:"bare,omitempty"`
 
 	FileSystem FileSystem `json:"fileSystem,omitempty"`
+	CPUWeights bool       `json:"cpuWeights,omitempty"`
 	Origin     string     `json:"origin,omitempty"` // of a clone: the directory of the lab that it was made from
 }
 
@@ -119,6 +123,7 @@ func create(config Config, origin string) (*Lab, error) {
 	l.Sites = config.Sites
 	l.Bare = config.Bare
 	l.FileSystem = config.FileSystem
+	l.CPUWeights = config.CPUWeights
 	l.Origin = origin
 
 	if entries, err := os.ReadDir(l.Dir); err == nil && len(entries) > 0 {

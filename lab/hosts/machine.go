@@ -91,7 +91,8 @@ func (l *Lab) spawn(h Host) error {
 		"--resolv-conf=off", "--timezone=off", "--machine="+h.namespace, "--hostname="+h.Name,
 		"--directory="+h.Root(), "--bind="+h.disk()+":"+dataMount, "--bind="+l.SharedDir()+":"+SharedMount,
 		"--bind="+h.journal()+":/var/log/journal", "--network-namespace-path="+netnsDir+h.namespace,
-		"--capability=CAP_NET_ADMIN,CAP_BPF", "--system-call-filter=bpf", "--boot")
+		"--capability=CAP_NET_ADMIN,CAP_BPF", "--system-call-filter=bpf")
+	command = append(command, l.initArguments()...)
 
 	console, err := os.OpenFile(h.Console(), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
 	if err != nil {

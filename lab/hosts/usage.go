@@ -29,6 +29,18 @@ func (l *Lab) CPUTime(h Host, pattern string) (total time.Duration, err error) {
 	return total, err
 }
 
+// HostCPUTime returns the CPU time that all processes of h have used, in this boot and all earlier ones. It fails if h
+// has never run.
+func (l *Lab) HostCPUTime(h Host) (time.Duration, error) {
+	groups, err := l.cgroupDirs(h)
+	if err != nil {
+		return 0, err
+	}
+
+	microseconds, err := readCounter(filepath.Join(groups[0], "cpu.stat"), 1) // usage_usec
+	return time.Duration(microseconds) * time.Microsecond, err
+}
+
 // BytesSent returns the bytes that h has sent to the network since it booted, including all headers. It fails if h is
 // not running.
 func (l *Lab) BytesSent(h Host) (total int64, err error) {

@@ -90,6 +90,8 @@ type overload struct {
 
 	extraSpec string         // lines that create adds to each spec
 	route     api.DSNRequest // of the writers; zero for the list of hosts
+
+	measuredFrom cpuReading // when the last recovery could begin
 }
 
 func newOverload(t *testing.T) *overload {
@@ -97,8 +99,13 @@ func newOverload(t *testing.T) *overload {
 }
 
 func newOverloadOn(t *testing.T, config hosts.Config) *overload {
-	o := &overload{T: t, dir: diagnosticsDir(t)}
-	o.lab, o.binary = startLab(t, config)
+	lab, binary := startLab(t, config)
+	return attachOverload(t, lab, binary)
+}
+
+// attachOverload waits until all hosts of a running lab have joined.
+func attachOverload(t *testing.T, lab *hosts.Lab, binary string) *overload {
+	o := &overload{T: t, dir: diagnosticsDir(t), lab: lab, binary: binary}
 	operator := o.lab.Operator()
 	var err error
 	o.api, err = client.New(client.Config{

@@ -265,11 +265,16 @@ func buildLabPrograms(t *testing.T) labPrograms {
 
 // boot starts a new lab in place of any with that name.
 func (p labPrograms) boot(ctx context.Context, config hosts.Config, logf func(string, ...any)) (*hosts.Lab, error) {
-	if config.Suites == nil {
-		config.Suites = hosts.ParseSuites(os.Getenv("PGCTL_LAB_SUITES"))
-	}
 	if err := hosts.Remove(ctx, config.Name); err != nil {
 		return nil, err
+	}
+	return p.resume(ctx, config, logf)
+}
+
+// resume is like boot, but starts a lab with that name if there is one. Its running hosts keep their daemons.
+func (p labPrograms) resume(ctx context.Context, config hosts.Config, logf func(string, ...any)) (*hosts.Lab, error) {
+	if config.Suites == nil {
+		config.Suites = hosts.ParseSuites(os.Getenv("PGCTL_LAB_SUITES"))
 	}
 
 	binaries := hosts.Binaries{Pgctl: p.pgctl, Router: []string{p.router, "-name", config.Name, "route"}}
