@@ -67,6 +67,8 @@ type Options struct {
 	Locate func(instance string) (*control.Handle, error)
 	// MemberName returns the name of the instance that replicates under an application_name, or else that name.
 	MemberName func(cluster, applicationName string) string
+	// Overloaded reports whether the host is too busy to measure the sizes of directories. It may be nil.
+	Overloaded func() bool
 
 	HistoryDir  string
 	LoadDir     string        // of the load history, which has limits of its own; "" disables it
@@ -300,7 +302,7 @@ func (l *loop) measureSizes(ctx context.Context, now time.Time) {
 			next = i
 		}
 	}
-	if next == nil || l.sizing.running() {
+	if next == nil || l.sizing.running() || (l.options.Overloaded != nil && l.options.Overloaded()) {
 		return
 	}
 

@@ -1,26 +1,24 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/budget"
 	"github.com/pgctl/pgctl/node/ha"
 )
 
 const (
-	stepRetryDelay    = time.Second     // before a failed step is retried
-	reconcileInterval = 2 * time.Second // between reconciliations while nothing changes
-	exitWatchInterval = time.Second     // between attempts to watch a postmaster
-	// idleReconcileInterval replaces reconcileInterval while neither the instance nor the store changes.
-	idleReconcileInterval = 10 * time.Second
-	// reconcileDelayAfterOpen postpones the first reconciliation of a newly opened primary. It starts with a
-	// checkpoint, which would compete for the disk with the first commits of reconnecting clients.
-	reconcileDelayAfterOpen = 250 * time.Millisecond
+	stepRetryDelay    = time.Second // before a failed step is retried
+	exitWatchInterval = time.Second // between attempts to watch a postmaster
 )
 
 // ErrUnassigned is the form of ErrSuperseded with which a step ends if its incarnation has left this host.
@@ -52,8 +50,7 @@ type agent struct {
 	op              *operation
 	resting         bool                // the last iteration found the instance idle, with no step to run
 	waiting         bool                // the last iteration neither found a step running nor had one to run
-	hurriedAt       time.Duration       // since when it has polled faster than a tick; 0 if it does not
-	counted         bool                // in Node.hurriedAgents
+	leased          bool                // the instance is a primary that needs a lease
 	queued          queuedStep          // the waiting or running step, if it is heavy
 	launchedAt      time.Duration       // time at which a step last started PostgreSQL
 	failedAt        time.Duration       // time of the last step failure; 0 after a success
@@ -77,13 +74,23 @@ type agent struct {
 	fetch           upstreamFetch
 	comparedIn      model.Epoch // see ha.InstanceView.ComparedIn
 	paceTracker     ha.PaceTracker
+	changePending   bool // the cluster has changed in the store since the last reconciliation began
+
+	// The agent's part of the budget, also owned by the loop goroutine. The turns may be nil.
+	poller        budget.Poller
+	failoverTurn  *budget.Turn
+	reconcileTurn *budget.Turn // until the reconciliation begins
+	startTurn     *budget.Turn
+	startTurnUsed bool
 
 	mu          sync.Mutex // guards the fields below
 	report      ha.Report
 	observed    Observation
 	pace        ha.Pace
 	resumed     chan struct{} // closed when the pace is no longer ha.Stopped; nil while it is not
+	postponed   time.Duration // how much later than wanted the budget allows the next observation
 	publishedAt time.Duration // of report
+	published   chan struct{} // closed with the next report; nil unless somebody waits for that
 	refresh     chan struct{} // see serveRefresh; nil unless a request waits for the next observation
 	port        portState
 	announcedAt time.Duration // when the report last triggered an immediate heartbeat
@@ -117,8 +124,8 @@ func (n *Node) manageAgents(ctx context.Context) {
 		for _, a := range n.stopUnassignedAgents(wanted, ErrUnassigned) {
 			n.roles.remove(a.self.Name)
 		}
-		for _, i := range wanted {
-			n.ensureAgent(ctx, i, state)
+		for _, name := range slices.Sorted(maps.Keys(wanted)) { // all hosts begin with the same clusters
+			n.ensureAgent(ctx, wanted[name], state)
 			if first {
 				n.newJobsFrom.Store(int64(n.Clock() + jobResumeTime))
 			}
@@ -258,14 +265,14 @@ func (a *agent) run(ctx context.Context) {
 	for {
 		a.liveness.checkIn()
 		refresh := a.takeRefresh()
-		delay := a.spreadPoll(a.iterate(ctx))
+		delay := a.spacePoll(a.iterate(ctx))
 		a.node.announceRefresh(refresh)
 		if !a.awaitIteration(ctx, delay) {
 			break
 		}
 	}
 
-	a.spreadPoll(ha.TickInterval)
+	a.leaveBudget()
 	a.cancelOperation(context.Cause(ctx))
 	a.dequeueStep()
 	wg.Wait()
@@ -323,11 +330,14 @@ func (a *agent) iterate(ctx context.Context) time.Duration {
 		a.lastError = ""
 		a.recordSuccess(ha.Start)
 	}
-	a.noteFailover(leadership.Phase)
+	a.noteFailover(&view)
 
 	steps := act(view, &cluster)
-	queued := a.queueStep(view, observed, steps)
+	queued := cmp.Or(a.queueStep(view, observed, steps), a.queueStart(&view, steps))
 	a.updatePace(&view, &observed, hadStep || stepEnded || len(steps) > 0)
+	if stepEnded {
+		a.poller.NoteNews(a.node.Clock())
+	}
 	a.publish(view, observed, queued)
 
 	task := Task{
@@ -387,8 +397,14 @@ func (a *agent) atRest(v ha.InstanceView) bool {
 // observe returns the state of the instance. It spares an open primary the query only while nothing depends on the
 // replies of standbys, which leave no other trace. The first observation after a step is always a query.
 func (a *agent) observe(ctx context.Context, l model.Leadership) Observation {
-	ctx, cancel := context.WithTimeout(ctx, ha.CheckInterval)
+	a.leased = l.UsesLease() && (l.Primary == a.self.Incarnation || l.Rule.Primary == a.self.Incarnation)
+	timeout := ha.CheckInterval
+	if !a.leased {
+		timeout = a.node.Budget.Stretch(timeout)
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+
 	observe := a.manager.Observe
 	mayBeCutOff := a.observed.Primary && a.node.storeAge() > ha.MaxStoreAge // only this goroutine writes a.observed
 	waiting := a.waiting && mayAwaitChange(&l, a.observed.Primary)
@@ -449,87 +465,4 @@ func (a *agent) view(state State, l model.Leadership, observed Observation) (ha.
 	cluster, _ := state.Cluster(a.self.Cluster)
 	a.applyTags(&v, cluster.Spec.Tags, hosts, a.node.Clock())
 	return v, hosts
-}
-
-// reconcileKey holds the inputs whose change triggers a reconciliation ahead of reconcileInterval.
-type reconcileKey struct {
-	revision uint64
-	epoch    model.Epoch
-	open     bool
-}
-
-func reconcileKeyOf(task Task) reconcileKey {
-	return reconcileKey{task.Cluster.Revision, task.View.Leadership.Epoch, task.View.Postgres.Open}
-}
-
-// reconcileEvery returns the time between two reconciliations.
-func (a *agent) reconcileEvery(task *Task, now time.Duration) time.Duration {
-	if index := a.node.Store.State().Index(); index != a.storeIndex {
-		a.storeIndex = index
-		a.storeChangedAt = now
-	}
-	if task.Idle && task.View.Leadership.Phase.Stable() && now-a.storeChangedAt > idleReconcileInterval {
-		return idleReconcileInterval
-	}
-	return reconcileInterval
-}
-
-// maybeReconcile starts Reconcile in the background if it is due and neither a step nor another Reconcile is
-// running. It does not wait for a slow sync rule confirmation: the standbys needed for it may have to be
-// rewound, which requires the checkpoint that Reconcile performs on the primary.
-func (a *agent) maybeReconcile(task Task) {
-	now := a.node.Clock()
-	key := reconcileKeyOf(task)
-	if task.View.Leadership.Phase != model.Steady && key != a.reconciled {
-		// Wait one interval. An election needs the CPU and usually finishes sooner.
-		a.reconciled = key
-		a.reconciledAt = now
-	}
-	if key.open && key != a.reconciled && task.View.Postgres.Promoted != nil && key.revision == a.reconciled.revision {
-		a.reconciled = key
-		a.reconciledAt = now - reconcileInterval + reconcileDelayAfterOpen
-	}
-
-	busy := a.op != nil && (!a.op.task.Preemptible() || now-a.op.startedAt < reconcileInterval)
-	backingOff := a.failedAt != 0 && now-a.failedAt < stepRetryDelay
-	upToDate := key == a.reconciled && now-a.reconciledAt < a.reconcileEvery(&task, now) && len(a.requests) == 0
-	yielding := now < time.Duration(a.node.massFailoverUntil.Load()) && len(a.requests) == 0
-	if busy || backingOff || upToDate || yielding || task.View.Postgres.State != ha.Running {
-		return
-	}
-
-	select {
-	case a.reconciling <- struct{}{}:
-	default:
-		return
-	}
-
-	awaited := key != a.reconciled // a client may be waiting for the report that the spec is in effect
-	a.reconciled = key
-	a.reconciledAt = now
-
-	var result chan error
-	select {
-	case result = <-a.requests:
-		task.Requested = true
-		task.Evidence = ha.Evidence{}
-	default:
-	}
-
-	a.background.Go(func() {
-		defer func() { <-a.reconciling }()
-		timeoutCtx, cancel := context.WithTimeout(a.ctx, time.Minute)
-		defer cancel()
-		err := a.manager.Reconcile(timeoutCtx, task)
-		if err != nil && a.ctx.Err() == nil {
-			a.log.Warn("failed to reconcile instance", "error", err)
-		}
-
-		if result != nil {
-			result <- err
-		}
-		if awaited && err == nil {
-			notify(a.wake)
-		}
-	})
 }

@@ -9,7 +9,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/ha"
 )
 
@@ -20,13 +19,11 @@ var (
 	ErrStarved  = errors.New("PostgreSQL is waiting for a CPU")
 )
 
-// thoroughCheckInterval is the longest time between two new connections to a primary that shows no sign of trouble.
-const thoroughCheckInterval = 20 * time.Second
-
 // runHealthChecks checks the instance periodically. No check is required during startup and recovery, where
 // progress is monitored instead. After a crash, and until a full or faulty disk works, it checks only for the disk.
 func (a *agent) runHealthChecks(ctx context.Context) {
-	due := a.node.Clock() + rand.N(thoroughCheckInterval) // spreads the instances of a host
+	due := a.node.Clock() + rand.N(ha.LoginInterval) // spreads the instances of a host
+	var loggedInAt time.Duration
 	for sleep(ctx, a.node.untilNext(ha.CheckInterval), nil) {
 		l, _ := a.node.Store.State().Leadership(a.self.Cluster)
 		a.mu.Lock()
@@ -34,7 +31,9 @@ func (a *agent) runHealthChecks(ctx context.Context) {
 		last := cmp.Or(a.checkedAt, a.node.Clock()) + delay
 		a.starvedFor += delay
 		a.checkedAt = 0
-		thorough := needsThoroughCheck(a.self.Incarnation, &a.observed, &l, a.node.Clock() >= due)
+		thorough := ha.NeedsLogin(a.self.Incarnation, &a.observed, &l, ha.LoginCause{
+			Due: a.node.Clock() >= due, SinceLast: a.node.Clock() - loggedInAt, Overloaded: a.node.Budget.Overloaded(),
+		})
 		required := a.observed.State == ha.Running || a.observed.Unresponsive
 		diskOnly := (a.observed.State == ha.Down && a.observed.Crashed) || a.diskFull ||
 			a.observed.Failure != "" || a.diskFault.State != ""
@@ -46,23 +45,17 @@ func (a *agent) runHealthChecks(ctx context.Context) {
 			continue
 		}
 
+		if thorough {
+			loggedInAt = a.node.Clock()
+		}
 		timeoutCtx, cancel := context.WithTimeout(ctx, ha.ConfirmedHangTimeout)
 		err := a.manager.CheckHealth(timeoutCtx, thorough)
 		cancel()
 		a.recordHealth(err, required, last)
 		for thorough && due <= a.node.Clock() {
-			due += thoroughCheckInterval
+			due += ha.LoginInterval
 		}
 	}
-}
-
-// needsThoroughCheck reports whether a health check must open a new connection. Only a primary is replaced for failing
-// checks, and it may resume in an election for passing one.
-func needsThoroughCheck(self model.Incarnation, o *Observation, l *model.Leadership, due bool) bool {
-	if o.Unresponsive { // and so of unknown role
-		return l.Primary == self || l.Phase != model.Steady
-	}
-	return o.Primary && (due || l.Phase == model.Recruiting || o.CommitWait >= ha.CheckInterval)
 }
 
 // recordHealth stores the result of a health check. It advances healthyAt only if a check was required. The result

@@ -77,7 +77,7 @@ func TestIdlePrimaryIsProbedOnSuspicion(t *testing.T) {
 				n.openInstance = func(model.Instance, model.Cluster) (InstanceManager, error) { return m, nil }
 				n.ensureAgent(t.Context(), in.store.state.instances[0], n.Store.State())
 				defer n.stopAgents()
-				time.Sleep(3 * thoroughCheckInterval)
+				time.Sleep(3 * ha.LoginInterval)
 				if q, c := m.queries.Swap(0), m.connections.Swap(0); q > 5 || c < 2 || c > 3 {
 					t.Errorf("%d queries and %d connections in a minute", q, c)
 				}
@@ -92,20 +92,6 @@ func TestIdlePrimaryIsProbedOnSuspicion(t *testing.T) {
 				}
 			})
 		})
-	}
-}
-
-// A standby is not replaced for failing checks, so connecting to one that does not respond would only add load.
-func TestUnresponsiveStandbyIsNotProbed(t *testing.T) {
-	o := Observation{}
-	l := model.Leadership{Phase: model.Steady, Primary: "aaaaaaaa"}
-	o.Unresponsive = true
-	if needsThoroughCheck("bbbbbbbb", &o, &l, true) {
-		t.Error("a standby is probed")
-	}
-	l = (model.Leadership{Phase: model.Recruiting})
-	if !needsThoroughCheck("bbbbbbbb", &o, &l, false) {
-		t.Error("an instance that may be the old primary is not probed in an election")
 	}
 }
 

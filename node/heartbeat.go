@@ -34,6 +34,7 @@ func (n *Node) runHeartbeats(ctx context.Context) {
 		payloads := n.sendHeartbeat()
 		// The gap coalesces changes that arrive together. It grows with the cost of a heartbeat.
 		minGap := min(max(5*time.Millisecond, time.Duration(payloads)*time.Millisecond), ha.TickInterval/2)
+		minGap = n.Budget.Relax(minGap)
 		sent := n.Clock()
 
 		if !sleep(ctx, n.untilNext(ha.HeartbeatInterval), n.wakeHeartbeat) {

@@ -37,7 +37,7 @@ type linkTest struct {
 // the link is faulty.
 func (c *controller) testLink(ctx context.Context, host, cluster string) {
 	key := "link " + host
-	if !c.isFree(key) {
+	if !c.isFree(key) || c.node.Observer.Host(host).Overloaded {
 		return
 	}
 
@@ -83,7 +83,8 @@ func (n *Node) askAboutLink(ctx context.Context, host, cluster string) (failedFo
 
 	state := n.Store.State()
 	responsive := slices.DeleteFunc(hostsAfter(state, host), func(name string) bool {
-		return !n.Observer.Host(name).Responsive()
+		status := n.Observer.Host(name)
+		return !status.Responsive() || status.Overloaded
 	})
 	checkers := portCheckers(state, cluster, allHosts, responsive)
 	checkers = checkers[:min(len(checkers), linkCheckers)]
@@ -129,7 +130,7 @@ func (n *Node) serveCheckLink(ctx context.Context, _ string, test linkTest) (boo
 	others.Go(func() { handshakeErr = peer.Handshake(address, ha.TransferTimeout) })
 	timedOut := fetch(ctx) != nil && errors.Is(ctx.Err(), context.DeadlineExceeded)
 	others.Wait()
-	return timedOut && controlErr == nil && handshakeErr == nil, nil
+	return timedOut && controlErr == nil && handshakeErr == nil && !n.Budget.Overloaded(), nil
 }
 
 // transferFrom returns the function that fetches data from the tested host, and the address that it connects to.

@@ -13,6 +13,7 @@ import (
 	"iter"
 	"log/slog"
 	"net/netip"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -21,6 +22,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/placement"
 	"github.com/pgctl/pgctl/model/voters"
+	"github.com/pgctl/pgctl/node/budget"
 	"github.com/pgctl/pgctl/node/ha"
 )
 
@@ -163,6 +165,8 @@ type Task struct {
 	Hosts       map[string]model.Host // hosts of the cluster's instances, by name
 	LeaseExpiry model.Instant         // end of the primary's lease; zero if it has none
 	Requested   bool                  // a user asked for this reconciliation, so it should postpone nothing
+	Routine     bool                  // this reconciliation is only due by the clock, so more urgent work has gone first
+	Turn        *budget.Turn          // of a reconciliation, for the work that it starts in the background; may be nil
 	Notify      func()                // makes the agent observe and report before the step ends; may be nil
 }
 
@@ -187,6 +191,7 @@ type Config struct {
 	Peers          Peers
 	NewIncarnation func() model.Incarnation
 	Jobs           *jobqueue.Queue   // admits initdb, base backups and rewinds
+	Budget         *budget.Budget    // admits all lighter work; if nil, New makes one
 	RecordEvent    func(model.Event) // stores an event; may block
 	BootID         string            // kernel boot ID
 	LeaseFile      string            // preserves leases across daemon restarts within one boot
@@ -198,6 +203,10 @@ type Config struct {
 	// ReportLiveness is called every heartbeat interval with the name of a stuck loop, or "" if there is
 	// none. It must not block.
 	ReportLiveness func(stuck string)
+	// CPUWaits is process.OwnWaits. If it is nil, the host is never overloaded.
+	CPUWaits func() (waited time.Duration, times int64)
+	// ReportDelay receives budget.Budget.Delay after each sample. It may be nil and must not block.
+	ReportDelay func(time.Duration)
 	// WarmUp fills the cache of a switchover's target, or of all candidates if to is empty. It returns when ctx is done,
 	// the primary is in trouble, or this host is no longer the Raft leader. It may be nil.
 	WarmUp func(ctx context.Context, cluster string, to model.Incarnation)
@@ -210,27 +219,25 @@ type Config struct {
 // route heartbeats to HandleHeartbeat and HandleHeartbeatReply, serve Methods, and call Run.
 type Node struct {
 	Config
-	Observer          *Observer
-	sender            HeartbeatSender
-	openInstance      InstanceOpener
-	wakeHeartbeat     chan struct{}    // a report changed
-	wakeController    chan struct{}    // the controller may have work
-	wakeKeepalive     chan struct{}    // the last heartbeat reported writes on a local primary
-	wakeDiskReport    chan struct{}    // a disk fault began or ended
-	viewRequests      chan viewRequest // of dry runs; only the controller receives
-	stateChanged      atomic.Bool      // the store changed since the controller last listed clusters
-	presence          presence         // owned by runController
-	changingVoters    atomic.Bool      // a voter change is in progress
-	background        sync.WaitGroup   // of runController: changes of voters, and inquiries
-	newJobsFrom       atomic.Int64     // clock reading; see jobResumeTime
-	hurriedAgents     atomic.Int64     // see spreadPoll
-	massFailoverUntil atomic.Int64     // clock reading; see noteFailover
-	roles             roleTable
-	waiting           sync.Map                  // see Waiting; strings by cluster
-	openFailures      sync.Map                  // openFailure by instance name, while it has no agent
-	resendReports     atomic.Bool               // a server has asked for the content of all reports
-	decoders          map[string]*reportDecoder // by host; owned by HandleHeartbeat
-	decoded           []ha.Report               // its buffer, of length 0
+	Observer       *Observer
+	sender         HeartbeatSender
+	openInstance   InstanceOpener
+	wakeHeartbeat  chan struct{}    // a report changed
+	wakeController chan struct{}    // the controller may have work
+	wakeKeepalive  chan struct{}    // the last heartbeat reported writes on a local primary
+	wakeDiskReport chan struct{}    // a disk fault began or ended
+	viewRequests   chan viewRequest // of dry runs; only the controller receives
+	stateChanged   atomic.Bool      // the store changed since the controller last listed clusters
+	presence       presence         // owned by runController
+	changingVoters atomic.Bool      // a voter change is in progress
+	background     sync.WaitGroup   // of runController: changes of voters, and inquiries
+	newJobsFrom    atomic.Int64     // clock reading; see jobResumeTime
+	roles          roleTable
+	waiting        sync.Map                  // see Waiting; strings by cluster
+	openFailures   sync.Map                  // openFailure by instance name, while it has no agent
+	resendReports  atomic.Bool               // a server has asked for the content of all reports
+	decoders       map[string]*reportDecoder // by host; owned by HandleHeartbeat
+	decoded        []ha.Report               // its buffer, of length 0
 
 	heartbeatLiveness, controllerLiveness liveness
 
@@ -260,6 +267,16 @@ func (n *Node) settleUntil() time.Duration { return n.startedAt + settleTime }
 
 // New returns a Node with the leases saved in c.LeaseFile. It starts no goroutines.
 func New(c Config) *Node {
+	if c.Budget == nil {
+		c.Budget = budget.New(runtime.NumCPU(), c.Clock)
+	}
+	if c.CPUWaits == nil {
+		c.CPUWaits = func() (time.Duration, int64) { return 0, 0 }
+	}
+	if c.ReportDelay == nil {
+		c.ReportDelay = func(time.Duration) {}
+	}
+
 	return &Node{
 		Config:         c,
 		Observer:       newObserver(),
@@ -291,6 +308,7 @@ func (n *Node) Run(ctx context.Context, sender HeartbeatSender, open InstanceOpe
 	running.Go(func() { n.runKeepalives(ctx) })
 	running.Go(func() { n.runPortProbes(ctx) })
 	running.Go(func() { n.watchLiveness(ctx) })
+	running.Go(func() { n.runBudget(ctx) })
 	running.Go(func() { n.reportDiskFaults(ctx) })
 
 	if n.Quorum != nil {

@@ -14,7 +14,12 @@ const refreshTimeout = 250 * time.Millisecond
 // updatePace decides the pace after an observation. working tells whether a step has run or is to run.
 func (a *agent) updatePace(v *ha.InstanceView, observed *Observation, working bool) {
 	now := a.node.Clock()
-	if changed := a.clusterChanged.Swap(false); changed || working {
+	changed := a.clusterChanged.Swap(false)
+	if changed {
+		a.changePending = true
+		a.poller.NoteNews(now)
+	}
+	if changed || working {
 		a.paceTracker.Suspect(now)
 	}
 
@@ -54,7 +59,7 @@ func (a *agent) awaitIteration(ctx context.Context, delay time.Duration) bool {
 	case a.pace == ha.Stopped:
 		delay = a.node.untilNext(ha.StoppedInterval)
 	case a.expectsWakeup():
-		delay = ha.HeartbeatInterval
+		delay = max(delay, ha.HeartbeatInterval)
 	case delay >= ha.TickInterval:
 		delay = a.node.untilNext(delay)
 	}
@@ -84,8 +89,12 @@ func (a *agent) awaitSign(ctx context.Context) bool {
 }
 
 // seesSign reports whether a calm instance must be observed now. If its daemon suspects something, the calm ends before
-// that, because the observation may take long.
+// that, because the observation may take long. On an overloaded host, all instances would show signs.
 func (a *agent) seesSign() bool {
+	if a.node.Budget.Overloaded() {
+		return false
+	}
+
 	primary := a.observed.Primary
 	var storeAge time.Duration
 	if primary {
@@ -131,7 +140,7 @@ func (n *Node) serveRefresh(ctx context.Context, _, instance string) (struct{}, 
 	}
 
 	a.mu.Lock()
-	isFresh := a.pace != ha.Calm || n.Clock()-a.publishedAt < ha.TickInterval
+	isFresh := (a.pace != ha.Calm && a.postponed == 0) || n.Clock()-a.publishedAt < ha.TickInterval
 	if !isFresh && a.refresh == nil {
 		a.refresh = make(chan struct{})
 	}

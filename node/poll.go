@@ -25,6 +25,8 @@ func (a *agent) pollInterval(v ha.InstanceView) time.Duration {
 	switch {
 	case s.Directory == ha.NoDirectory && (l.Phase == model.Bootstrapping || a.queued.ticket != nil):
 		return ha.IdlePollInterval // the queue, the step or the store wakes the loop
+	case a.startTurn != nil && !a.startTurn.Admitted():
+		return ha.CalmInterval
 	case a.queued.ticket != nil && l.Phase == model.Steady:
 		return ha.HeartbeatInterval
 	case s.Opening && s.State == ha.Running && !busy: // PostgreSQL has been told to reload
@@ -97,39 +99,4 @@ func awaitsEndOfWAL(s *ha.PostgresStatus) bool {
 func (a *agent) isAboutToFollow(v ha.InstanceView) bool {
 	justStarted := a.launchedAt != 0 && a.node.Clock()-a.launchedAt < usualStartTime
 	return justStarted && v.Leadership.Primary != v.Self.Incarnation && v.Postgres.Upstream == ""
-}
-
-// pollSpacing is the share of each agent in the polling interval of the agents that poll faster than a tick.
-const pollSpacing = 10 * time.Millisecond
-
-// spreadPoll returns delay, stretched so that the host's agents together poll about as often as one does. When a host
-// is lost, dozens are in a hurry at once, and their queries would take the CPU from the promotions. An agent that has
-// been in a hurry for stuckAfter no longer slows the others. The result exceeds a tick only if delay does.
-func (a *agent) spreadPoll(delay time.Duration) time.Duration {
-	now := a.node.Clock()
-	if delay >= ha.TickInterval {
-		a.hurriedAt = 0
-	} else if a.hurriedAt == 0 {
-		a.hurriedAt = now
-	}
-
-	if a.counted {
-		a.node.hurriedAgents.Add(-1)
-	}
-	others := a.node.hurriedAgents.Load()
-	a.counted = a.hurriedAt != 0 && now-a.hurriedAt < stuckAfter
-	if a.counted {
-		a.node.hurriedAgents.Add(1)
-	}
-
-	return max(delay, min(time.Duration(others)*pollSpacing, ha.TickInterval))
-}
-
-// noteFailover postpones the reconciliations of the whole host while this agent takes part in a failover and several
-// are in a hurry, and until their clients have reconnected. An agent counts only for stuckAfter.
-func (a *agent) noteFailover(phase model.Phase) {
-	const several = 3
-	if (phase == model.Recruiting || phase == model.Promoting) && a.counted && a.node.hurriedAgents.Load() >= several {
-		a.node.massFailoverUntil.Store(int64(a.node.Clock() + reconnectTime))
-	}
 }

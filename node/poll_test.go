@@ -8,59 +8,6 @@ import (
 	"github.com/pgctl/pgctl/node/ha"
 )
 
-func TestAgentsShareTheFastPollingRate(t *testing.T) {
-	now := time.Hour
-	n := &Node{Config: Config{Clock: func() time.Duration { return now }}}
-	agents := make([]agent, 30)
-	for i := range agents {
-		agents[i].node = n
-	}
-	expect := func(a *agent, delay, want time.Duration) {
-		t.Helper()
-		if got := a.spreadPoll(delay); got != want {
-			t.Errorf("%d agents in a hurry: spreadPoll(%s) = %s, want %s", n.hurriedAgents.Load(), delay, got, want)
-		}
-	}
-	expect(&agents[0], fastestPoll, fastestPoll)
-	expect(&agents[0], fastestPoll, fastestPoll)
-	for i := range agents {
-		expect(&agents[i], fastestPoll, max(fastestPoll, min(time.Duration(i)*pollSpacing, ha.TickInterval)))
-	}
-	for i := range agents[1:] {
-		expect(&agents[i+1], ha.HeartbeatInterval, ha.HeartbeatInterval)
-	}
-	expect(&agents[0], fastestPoll, fastestPoll)
-	expect(&agents[1], fastestPoll, pollSpacing)
-	now += stuckAfter
-	expect(&agents[0], slowPoll, slowPoll)
-	expect(&agents[1], slowPoll, slowPoll)
-	expect(&agents[2], fastestPoll, fastestPoll)
-}
-
-func TestOnlyFailoversInAHurryPostponeReconciliation(t *testing.T) {
-	now := time.Hour
-	n := &Node{Config: Config{Clock: func() time.Duration { return now }}}
-	agents := make([]agent, 3)
-	postponed := func(hurried int, phase model.Phase) bool {
-		for i := range hurried {
-			agents[i].node = n
-			agents[i].spreadPoll(fastPoll)
-			agents[i].noteFailover(phase)
-		}
-		return now < time.Duration(n.massFailoverUntil.Load())
-	}
-	if postponed(2, model.Recruiting) || postponed(3, model.Bootstrapping) {
-		t.Error("postponed without a mass failover")
-	}
-	if !postponed(3, model.Promoting) {
-		t.Error("not postponed during a mass failover")
-	}
-	now += stuckAfter
-	if postponed(3, model.Recruiting) {
-		t.Error("still postponed by elections that are stuck")
-	}
-}
-
 func TestStartedStandbyIsPolledQuicklyForAMoment(t *testing.T) {
 	now := time.Hour
 	a := &agent{node: &Node{Config: Config{Clock: func() time.Duration { return now }}}, launchedAt: now}

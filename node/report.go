@@ -35,7 +35,7 @@ func (e ReinitRequiredError) Error() string { return e.Err.Error() }
 func (e ReinitRequiredError) Unwrap() error { return e.Err }
 
 // publish updates the instance's report and triggers a heartbeat if its state changed. During an election it
-// also does so on every controller tick, so that a lost datagram causes no delay.
+// also does so on every controller tick while it is in a hurry, so that a lost datagram causes no delay.
 func (a *agent) publish(v ha.InstanceView, observed Observation, queued string) {
 	report := a.buildReport(v, observed, queued)
 	a.reportLoss(report.IncarnationLost)
@@ -45,15 +45,23 @@ func (a *agent) publish(v ha.InstanceView, observed Observation, queued string) 
 	if report.Progress != a.report.Progress {
 		a.progressAt = now
 	}
+	news := !report.SameStateAndProgress(&a.report)
+	if news {
+		a.poller.NoteNews(now)
+	}
 	electing := !v.Leadership.Phase.Stable() && v.Leadership.Phase != model.Bootstrapping
-	changed := !report.SameState(&a.report) ||
-		(electing && (!report.SameStateAndProgress(&a.report) || now-a.announcedAt >= ha.TickInterval))
+	repeats := a.poller.Hurried() && now-a.announcedAt >= ha.TickInterval
+	changed := !report.SameState(&a.report) || (electing && (news || repeats))
 	if changed {
 		a.announcedAt = now
 	}
 	a.report = report
 	a.publishedAt = now
 	a.observed = observed
+	if a.published != nil {
+		close(a.published)
+		a.published = nil
+	}
 	if observed.State != ha.Starting {
 		a.ranAsPrimary = observed.Primary
 	}
@@ -118,7 +126,9 @@ func (a *agent) currentReport(now, storeAge time.Duration) ha.Report {
 func (a *agent) heartbeatPayload(now, storeAge time.Duration, complete bool) (_ []byte, writing bool, _ error) {
 	a.mu.Lock()
 	r := a.reportAt(now, storeAge)
-	source := reportSource{publishedAt: a.publishedAt, portError: r.PortError, writing: r.Writing, probe: r.Probe}
+	source := reportSource{
+		publishedAt: a.publishedAt, portError: r.PortError, writing: r.Writing, overloaded: r.Overloaded, probe: r.Probe,
+	}
 	a.mu.Unlock()
 
 	payload, err := a.encoder.encode(r, source, complete)
@@ -132,10 +142,11 @@ func (a *agent) reportAt(now, storeAge time.Duration) ha.Report {
 	r.FailsafeAge = now - a.failsafe.approvedAt
 	r.StarvedFor = a.starvedFor + ha.CheckDelay(a.checkedAt, now)
 	r.StoreAge = storeAge
+	r.Overloaded = a.node.Budget.Overloaded()
 	r.PortError = a.port.failure
 	if r.Primary {
 		r.UnackedFor = now - a.ackedAt
-		r.Writing = r.Open && a.pace.IsWriting(now-a.progressAt)
+		r.Writing = r.Open && a.pace.IsWriting(now-a.progressAt-a.postponed)
 	}
 	if a.probe != nil && now-a.probedAt < ha.ConfirmedHangTimeout {
 		p := *a.probe

@@ -44,6 +44,7 @@ type reportSource struct {
 	publishedAt time.Duration
 	portError   string
 	writing     bool
+	overloaded  bool
 	probe       *ha.Probe // a new one each time, because it has an age of its own
 }
 

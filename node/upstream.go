@@ -19,8 +19,7 @@ const (
 	sourceRetryDelay   = 20 * time.Millisecond
 	sourceRefreshDelay = time.Second // added once the upstream has checkpointed on its current timeline
 
-	sourceGracePeriod  = sourceTimeout / 2 // how long an early request waits for the promotion to finish
-	sourcePollInterval = 2 * time.Millisecond
+	sourceGracePeriod = sourceTimeout / 2 // how long an early request waits for the promotion to finish
 )
 
 // upstreamRequest asks an instance for the WAL history that a standby needs to follow it in Epoch.
@@ -86,7 +85,7 @@ func (a *agent) requestUpstream(v *ha.InstanceView, hosts map[string]model.Host)
 		a.fetch.result = result
 		req := upstreamRequest{Instance: m.Name, Epoch: v.Leadership.Epoch, End: v.Postgres.Position}
 		a.background.Go(func() {
-			ctx, cancel := context.WithTimeout(a.ctx, sourceTimeout)
+			ctx, cancel := context.WithTimeout(a.ctx, a.node.Budget.Stretch(sourceTimeout))
 			defer cancel()
 			var upstream ha.Source
 			if err := a.node.Peers.Call(ctx, host.API, "source", req, &upstream); err != nil {
@@ -100,23 +99,36 @@ func (a *agent) requestUpstream(v *ha.InstanceView, hosts map[string]model.Host)
 	}
 }
 
+// awaitFollowable reports whether this instance can be followed as requested, now or within sourceGracePeriod.
+func (a *agent) awaitFollowable(ctx context.Context, req upstreamRequest) bool {
+	ctx, cancel := context.WithTimeout(ctx, sourceGracePeriod)
+	defer cancel()
+
+	for {
+		a.mu.Lock()
+		o := a.observed
+		if a.published == nil {
+			a.published = make(chan struct{})
+		}
+		published := a.published // also after each change of the cluster in the store
+		a.mu.Unlock()
+
+		l, _ := a.node.Store.State().Leadership(a.self.Cluster)
+		if ha.Followable(l, a.self.Incarnation, req.Epoch, o, req.End) {
+			return true
+		}
+		if l.Epoch > req.Epoch || !sleep(ctx, sourceGracePeriod, published) {
+			return false
+		}
+	}
+}
+
 // describeUpstream returns this instance's timeline history and WAL range if it can be followed in the
 // requested epoch.
 func (a *agent) describeUpstream(ctx context.Context, req upstreamRequest) (ha.Source, error) {
 	epoch := req.Epoch
-	var o Observation
-	for deadline := a.node.Clock() + sourceGracePeriod; ; {
-		l, _ := a.node.Store.State().Leadership(a.self.Cluster)
-		a.mu.Lock()
-		o = a.observed
-		a.mu.Unlock()
-		if ha.Followable(l, a.self.Incarnation, epoch, o, req.End) {
-			break
-		}
-		if l.Epoch > epoch || a.node.Clock() > deadline || !sleep(ctx, sourcePollInterval, nil) {
-			return ha.Source{}, model.Errorf(model.CodeConflict, "%s is not ready to be followed in epoch %d",
-				a.self.Name, epoch)
-		}
+	if !a.awaitFollowable(ctx, req) {
+		return ha.Source{}, model.Errorf(model.CodeConflict, "%s is not ready to be followed in epoch %d", a.self.Name, epoch)
 	}
 
 	state := a.node.Store.State()
@@ -125,9 +137,9 @@ func (a *agent) describeUpstream(ctx context.Context, req upstreamRequest) (ha.S
 
 	// Observe again. The caller stopped receiving before it asked, so a fresh end of WAL covers everything it
 	// received from here; the cached one might not.
-	ctx, cancel := context.WithTimeout(ctx, ha.CheckInterval)
+	ctx, cancel := context.WithTimeout(ctx, a.node.Budget.Stretch(ha.CheckInterval))
 	defer cancel()
-	o = a.manager.Observe(ctx)
+	o := a.manager.Observe(ctx)
 	l, _ := state.Leadership(a.self.Cluster)
 	if !ha.Followable(l, a.self.Incarnation, epoch, o, req.End) {
 		return ha.Source{}, model.Errorf(model.CodeUnavailable, "PostgreSQL instance %s is not responding", a.self.Name)

@@ -10,7 +10,7 @@ import (
 	"github.com/pgctl/pgctl/node/ha"
 )
 
-// Every cluster is evaluated once per sweepInterval even if no change is known. A round sweeps at most
+// Every cluster is evaluated once per sweepInterval even if no change is known. A tick sweeps at most
 // sweepBudget clusters, so a full sweep takes longer in large installations.
 const (
 	sweepInterval = time.Second
@@ -48,6 +48,7 @@ type workQueue struct {
 	backlog           []string                 // active clusters not yet evaluated in the current pass
 	deferred          map[string]bool          // clusters that are due as soon as their proposal has ended
 	nextPassAt        time.Duration            // node clock time
+	nextSweepAt       time.Duration            // node clock time
 	failingOver       map[string]time.Duration // node clock time at which a cluster was first seen between two primaries
 	massFailoverUntil time.Duration            // node clock time
 }
@@ -128,11 +129,21 @@ func (c *controller) dueClusters(state State) map[string]bool {
 		due[name] = true
 	}
 
+	q.sweep(due, c.node.Clock())
+	return due
+}
+
+// sweep adds the next clusters to due once in each tick, however many rounds the reports and commits cause.
+func (q *workQueue) sweep(due map[string]bool, now time.Duration) {
+	if now < q.nextSweepAt {
+		return
+	}
+
+	q.nextSweepAt = now - now%ha.TickInterval + ha.TickInterval
 	for range min(len(q.names), len(q.names)/int(sweepInterval/ha.TickInterval)+1, sweepBudget) {
 		q.cursor = (q.cursor + 1) % len(q.names)
 		due[q.names[q.cursor]] = true
 	}
-	return due
 }
 
 // activeClusters returns the clusters that have work in progress or an instance on a host that is not up.
@@ -186,6 +197,10 @@ func (c *controller) refreshClusters(state State) {
 
 // isIdle reports whether the cluster can be left to the periodic sweep.
 func isIdle(v ha.View, d ha.Decision) bool {
+	isQueued := func(m ha.Member) bool { return m.Report.Queued && m.Report.State == ha.Down }
+	if v.Leadership.ColdStart != "" && v.Request == nil && slices.ContainsFunc(v.Members, isQueued) {
+		return true // it waits for that start, which changes a report
+	}
 	return v.Leadership.Phase == model.Steady && v.Leadership.NextRule == nil && v.Leadership.Serving &&
 		d.Waiting == "" && len(d.Resume) == 0 && v.Request == nil
 }

@@ -102,11 +102,24 @@ func (s *Store) HeartbeatTimeout() time.Duration {
 	return s.followerTimeouts().heartbeat
 }
 
+// timeoutDelays is the heartbeat timeout in scheduling delays, which are means: the longest wait of the goroutines that
+// send and receive a heartbeat is hundreds of times as long.
+const timeoutDelays = 1000
+
+// SetSchedulingDelay makes Raft's timeouts follow the mean time for which the threads of this process wait for a CPU,
+// up to 3 s. An election would only add to the load. Zero restores the timeouts.
+func (s *Store) SetSchedulingDelay(delay time.Duration) {
+	if s.schedulingDelay.Swap(int64(delay)) != int64(delay) && s.raft != nil {
+		offer(s.dialer.rtt.changed, struct{}{})
+	}
+}
+
 // raftTimeouts holds the timeouts of raft.Config that are adjusted at run time.
 type raftTimeouts struct{ heartbeat, election time.Duration }
 
-// followerTimeouts returns the configured timeouts, raised to suit the most distant server.
+// followerTimeouts returns the configured timeouts, raised to suit the most distant server and the load of this host.
 func (s *Store) followerTimeouts() raftTimeouts {
 	floor := timeoutRoundTrips * s.dialer.rtt.longest()
+	floor = max(floor, min(timeoutDelays*time.Duration(s.schedulingDelay.Load()), timeoutRoundTrips*maxRoundTrip))
 	return raftTimeouts{max(s.timeouts.heartbeat, floor), max(s.timeouts.election, floor)}
 }

@@ -45,16 +45,19 @@ type Store struct {
 	reported    chan struct{} // closed when nothing is left to report
 
 	// Servers only.
-	dir          string
-	snapshots    raft.SnapshotStore
-	screened     chan raft.RPC // see screenRequests
-	yieldsUpTo   atomic.Uint64 // see yieldToNewerLog
-	overwritten  atomic.Bool   // see startOver
-	raft         *raft.Raft
-	net          *raft.NetworkTransport
-	transport    *transport
-	disk         *disk
-	timeouts     raftTimeouts // as configured, before adjusting for latency
+	dir         string
+	snapshots   raft.SnapshotStore
+	screened    chan raft.RPC // see screenRequests
+	yieldsUpTo  atomic.Uint64 // see yieldToNewerLog
+	overwritten atomic.Bool   // see startOver
+	raft        *raft.Raft
+	net         *raft.NetworkTransport
+	transport   *transport
+	disk        *disk
+	timeouts    raftTimeouts // as configured, before adjusting for latency
+
+	schedulingDelay atomic.Int64 // see SetSchedulingDelay
+
 	checkCluster fsm.ClusterCheck
 	secretKeys   atomic.Pointer[SecretKeys]
 	silent       silentServers

@@ -20,7 +20,7 @@ import (
 )
 
 // Priority orders the waiting jobs. Lower values start first. Of equal ones, that of the owner with the fewest
-// running jobs starts first, and then the one that arrived first.
+// running jobs starts first, then the one with the lowest name, and then the one that arrived first.
 type Priority int
 
 // Priorities. Each begins a class, within which callers may use higher values for finer distinctions.
@@ -45,6 +45,7 @@ const maxBackoff = 30 * time.Second
 type Job struct {
 	Priority Priority
 	Owner    string // the team
+	Name     string // may be empty
 	// Failures is the number of attempts that have failed in a row. The first retry is not delayed. Later ones are
 	// held back for 1 s, 2 s, 4 s and so on, up to 30 s, and other jobs go first meanwhile.
 	Failures int
@@ -115,7 +116,7 @@ func (q *Queue) admit() {
 		}
 		slices.SortFunc(q.waiting, func(a, b *Ticket) int {
 			return cmp.Or(cmp.Compare(a.job.Priority, b.job.Priority), cmp.Compare(held[a.job.Owner], held[b.job.Owner]),
-				cmp.Compare(a.number, b.number))
+				cmp.Compare(a.job.Name, b.job.Name), cmp.Compare(a.number, b.number))
 		})
 
 		next := slices.IndexFunc(q.waiting, q.canStart)

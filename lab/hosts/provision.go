@@ -56,6 +56,11 @@ func (l *Lab) Operator() Operator {
 	return o
 }
 
+// RootCA returns the CA that has signed the lab's certificates. It fails for a bare lab, which has none.
+func (l *Lab) RootCA() (*pki.CA, error) {
+	return pki.LoadCA(l.originFile("ca.pem"), l.originFile("ca-key.pem"))
+}
+
 func (h Host) endpoint(port int) string { return fmt.Sprintf("%s:%d", h.Address, port) }
 
 // configureLogin sets the host name and authorizes the lab's SSH key for root.

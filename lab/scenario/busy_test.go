@@ -14,6 +14,7 @@ import (
 	"github.com/pgctl/pgctl/internal/writer"
 	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/lab/hosts"
+	"github.com/pgctl/pgctl/provision/fleet"
 )
 
 // steadyClient commits twice a second, and tries to connect as often.
@@ -79,6 +80,10 @@ func newBusyHosts(t *testing.T, count int) *busyHosts {
 	}
 
 	b := &busyHosts{overload: attachOverload(t, lab, programs.pgctl), names: clusterNames(count)}
+	root, err := lab.RootCA()
+	b.must(err)
+	_, err = fleet.EnableCertificateRenewal(t.Context(), b.api, root)
+	b.must(err)
 	b.disturb("boot", func() {})
 	existing := b.awaitHealthy()
 	missing := slices.DeleteFunc(slices.Clone(b.names), func(name string) bool { return existing[name].Name != "" })

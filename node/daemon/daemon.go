@@ -24,6 +24,7 @@ import (
 	"github.com/pgctl/pgctl/monitor"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/backend"
+	"github.com/pgctl/pgctl/node/budget"
 	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/node/gossip"
 	"github.com/pgctl/pgctl/node/identity"
@@ -133,6 +134,7 @@ type daemon struct {
 	gate     *gate.Gate      // nil unless the daemon runs as a system service
 	guard    *instance.Guard // nil if the guard is disabled
 	node     *node.Node
+	budget   *budget.Budget
 	live     *backend.Live
 	opener   *instanceOpener
 	janitor  *instance.Janitor

@@ -28,6 +28,7 @@ func (d *daemon) newFeatures(instances instance.Deps) feature.Feature {
 		LiveStatus:  d.live.Instances,
 		Node:        d.node,
 		Jobs:        d.node.Jobs,
+		Budget:      d.budget,
 		Sampler:     d.sampler,
 		Postgres: feature.Postgres{
 			Units:      instances.Units,

@@ -19,6 +19,7 @@ func (d *daemon) newSampler(deps instance.Deps) *monitor.Sampler {
 	return monitor.New(monitor.Options{
 		Host:        cfg.Name,
 		Log:         d.log,
+		Overloaded:  d.budget.Overloaded,
 		HistoryDir:  cfg.HistoryDir(),
 		LoadDir:     cfg.LoadDir(),
 		HistoryAge:  time.Duration(cfg.Monitor.HistoryHours) * time.Hour,

@@ -12,6 +12,7 @@ import (
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/instance"
 	"github.com/pgctl/pgctl/raftstore/fsm"
+	"github.com/pgctl/pgctl/system/process"
 	"github.com/pgctl/pgctl/system/reserve"
 	"github.com/pgctl/pgctl/system/systemd"
 )
@@ -26,6 +27,7 @@ func (d *daemon) newNode() *node.Node {
 		Peers:          d.peers,
 		NewIncarnation: node.NewIncarnation,
 		Jobs:           jobqueue.New(d.config.MaxJobs),
+		Budget:         d.budget,
 		BootID:         clock.BootID(),
 		LeaseFile:      filepath.Join(d.config.RuntimeDir(), "leases.json"),
 		Clock:          clock.SinceBoot,
@@ -34,6 +36,8 @@ func (d *daemon) newNode() *node.Node {
 		WarmUp:         d.warmUp,
 		AddDetails:     d.addDetails,
 		ReportLiveness: systemdWatchdog(d.log),
+		CPUWaits:       process.OwnWaits,
+		ReportDelay:    d.store.SetSchedulingDelay,
 		Log:            d.log,
 	}
 
@@ -78,6 +82,7 @@ func (d *daemon) instanceDeps() instance.Deps {
 		DaemonUser:   instance.DaemonUser(),
 		Units:        systemd.IsService(),
 		Clock:        clock.SinceBoot,
+		Budget:       d.budget,
 		DiskProbes:   d.diskProbes,
 		Reserves:     &reserve.Disks{},
 		Passwords:    d.secrets.Passwords,

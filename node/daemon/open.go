@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"os/user"
+	"runtime"
 	"slices"
 	"syscall"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/backend"
+	"github.com/pgctl/pgctl/node/budget"
 	"github.com/pgctl/pgctl/node/gossip"
 	"github.com/pgctl/pgctl/node/identity"
 	"github.com/pgctl/pgctl/node/instance"
@@ -91,7 +93,10 @@ func (d *daemon) open(keys identity.KeySet) (err error) {
 
 	d.catchUp = newCatchUp(d.store)
 	d.events = eventRecorder{host: cfg.Name, store: d.store, log: d.log}
-	d.controllers = &service.Runtime{Host: cfg.Name, Store: d.store, RecordEvent: d.events.record, Log: d.log}
+	d.budget = budget.New(runtime.NumCPU(), clock.SinceBoot)
+	d.controllers = &service.Runtime{
+		Host: cfg.Name, Store: d.store, RecordEvent: d.events.record, Log: d.log, Budget: d.budget,
+	}
 	d.servers = &membership.Client{Store: d.store, Gossip: d.gossip, Peers: d.peers}
 	d.group = &membership.Group{Config: cfg, Store: d.store, Peers: d.peers, Log: d.log, Restart: d.requestRestart}
 	d.secrets = &identity.Secrets{IsServer: cfg.Cluster.Server, Store: d.store, Servers: d.servers}

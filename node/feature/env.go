@@ -11,6 +11,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/monitor"
 	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/budget"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/handover"
 	"github.com/pgctl/pgctl/node/peer"
@@ -40,6 +41,7 @@ type Env struct {
 	// This host.
 	Node     *node.Node
 	Jobs     *jobqueue.Queue // admits heavy work
+	Budget   *budget.Budget  // of all lighter work; may be nil
 	Sampler  *monitor.Sampler
 	Postgres Postgres
 }

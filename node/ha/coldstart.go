@@ -31,7 +31,8 @@ func startComparison(v View, primary *Member) Decision {
 
 // decideComparison lets the stopped primary resume on its timeline, or turns the comparison into an election.
 func decideComparison(v View, old *Member) Decision {
-	if old == nil || old.failed() || old.inContact() && (!hasData(old) || old.Report.State != Down) || v.reverted(old) {
+	if old == nil || old.failed() && !v.mayBeBooting(old) ||
+		old.inContact() && (!hasData(old) || old.Report.State != Down) || v.reverted(old) {
 		return electInstead(v, v.nameOf(v.Leadership.Rule.Primary)+" cannot resume")
 	}
 	if waiting := awaitedMember(&v); waiting != "" {
@@ -111,11 +112,32 @@ func describeAwaited(m *Member) string {
 // gives no position, since it may resume, but it tells how far its commits were acknowledged.
 func (v *View) mayYetAnswer(m *Member) bool {
 	if !m.inContact() {
-		return !m.failed() && !m.dead()
+		return !m.failed() && !m.dead() || v.mayBeBooting(m)
 	}
 	runs := m.Report.Primary && m.Incarnation == v.Leadership.Rule.Primary && v.Leadership.Switchover == nil
 	_, chosen := v.Leadership.Chosen()
 	return (!runs || chosen) && min(v.PhaseAge, m.IdleFor) < ProgressTimeout
+}
+
+// allCold reports whether some members answer, and none of them has kept running.
+func (v *View) allCold() (cold bool) {
+	for i := range v.Members {
+		if m := &v.Members[i]; m.inContact() && hasData(m) {
+			if !m.Report.Cold {
+				return false
+			}
+			cold = true
+		}
+	}
+	return cold
+}
+
+// mayBeBooting reports whether the silent member m is probably only a little later than the others after a loss of
+// power: they have all restarted, and its kernel is not known to be away.
+func (v *View) mayBeBooting(m *Member) bool {
+	restarted := !m.hasReport() || m.Report.Cold
+	expected := m.HostStatus.State != model.HostUnreachable && (m.Age <= ProgressTimeout || m.HostStatus.Opening)
+	return !m.inContact() && restarted && expected && v.allCold()
 }
 
 // vouched reports whether the recruits that have kept running suffice for the election. In lease mode any one does,
@@ -341,7 +363,7 @@ func storedEnd(s *PostgresStatus) model.Position {
 
 // describeColdStart fills in the fields of r that comparisons read.
 func describeColdStart(r *Report, v *InstanceView) {
-	r.AwaitsComparison = v.awaitsComparison()
+	r.AwaitsComparison = v.awaitsComparison() && v.Postgres.Busy == "" // a start forgets the position that has passed
 	r.Stored = storedEnd(&v.Postgres)
 	r.Missing = missingWAL(v)
 	if !r.Primary || !r.Open || v.Leadership.Phase != model.Steady {

@@ -13,7 +13,9 @@ import (
 // Every field of Report must be compared or be listed here as volatile.
 func TestSameState(t *testing.T) {
 	var r ha.Report
-	ages := []any{&r.HealthCheckAge, &r.StarvedFor, &r.ReplayLag, &r.UnackedFor, &r.Writing, &r.Probe, &r.FailsafeAge}
+	ages := []any{
+		&r.HealthCheckAge, &r.StarvedFor, &r.ReplayLag, &r.UnackedFor, &r.Writing, &r.Probe, &r.FailsafeAge, &r.Overloaded,
+	}
 	volatile := append([]any{&r.Replayed, &r.PrimaryEnd, &r.Progress, &r.CommitWait}, ages...)
 	for i := range reflect.TypeFor[ha.Report]().NumField() {
 		name := reflect.TypeFor[ha.Report]().Field(i).Name

@@ -37,6 +37,9 @@ type HostHeartbeat struct {
 
 	writing bool // keepalives follow the last reports
 	stale   bool // they showed that the host receives no updates of the store
+	loaded  bool // they showed that it is overloaded
+
+	openingUntil time.Duration // see HostStatus.Opening
 }
 
 // NewHeartbeatTracker returns an empty tracker.
@@ -94,6 +97,7 @@ func (h *HeartbeatTracker) Record(host string, sequence uint64, reports []Report
 		}
 	}
 	if reports != nil && sequence != from.Sequence {
+		from.loaded = len(reports) > 0 && reports[0].Overloaded
 		// A host that was paused has received nothing meanwhile either.
 		from.writing, from.stale = false, len(reports) > 0 && reports[0].StoreAge-(h.now-from.At) > MaxStoreAge
 	}
@@ -112,11 +116,15 @@ func (h *HeartbeatTracker) Record(host string, sequence uint64, reports []Report
 	}
 	for _, r := range reports {
 		old, known := from.Reports[r.Instance]
+		if !known {
+			from.openingUntil = h.now + ProgressTimeout
+		}
 		differs := !known || !old.SameState(&r)
 		if differs {
 			from.ChangedAt = h.now
 		}
-		if differs || len(r.Senders) > 0 && (r.Promoted != nil || !r.Primary) || r.Probe != nil {
+		awaitsFlushes := len(r.Senders) > 0 && (r.Promoted != nil || !r.Primary)
+		if differs || awaitsFlushes && !old.SameStateAndProgress(&r) || r.Probe != nil {
 			changed = append(changed, r.Instance)
 		}
 		from.Reports[r.Instance], from.ReportedAt[r.Instance] = r, h.now

@@ -27,6 +27,10 @@ type HostStatus struct {
 	Checkers []string `json:"checkers,omitempty"`
 	// FailingOver is true for ProgressTimeout after an election has begun for one of the host's primaries.
 	FailingOver bool `json:"failingOver,omitempty"`
+	// Opening is true if its heartbeats have gained an instance within ProgressTimeout, as those of a new daemon do.
+	Opening bool `json:"opening,omitempty"`
+	// Overloaded is true if its last reports said so. Timeouts then prove nothing about its link.
+	Overloaded bool `json:"overloaded,omitempty"`
 	// NoTransferTo lists the hosts that have just failed to fetch data from it, but not from each other.
 	NoTransferTo []string `json:"noTransferTo,omitempty"`
 	// DiskFaults lists the disks that the host has last reported as stalled or failed.
@@ -131,6 +135,8 @@ func (h *HeartbeatTracker) Host(name string) HostStatus {
 	}
 	if !s.Unheard && s.Age <= StandbyTimeout {
 		s.UpFor = h.now - e.heardSince
+		s.Overloaded = h.hosts[name].loaded
+		s.Opening = h.now < h.hosts[name].openingUntil
 	}
 	switch {
 	case s.Silence >= h.HostTimeout && h.enoughCheckers(name), s.Silence >= h.HostTimeout+HangTimeout:

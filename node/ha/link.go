@@ -28,9 +28,10 @@ type linkEvidence struct {
 	at        time.Duration // observer time
 }
 
-// RecordLinkTest stores HostStatus.NoTransferTo, unless a stalled disk may have kept the host from answering.
+// RecordLinkTest stores HostStatus.NoTransferTo, unless a stalled disk or an overload may have kept the host from
+// answering.
 func (h *HeartbeatTracker) RecordLinkTest(host string, failedFor []string) {
-	if e := h.evidenceOf(host); len(e.recentStalls(h.now)) == 0 {
+	if e := h.evidenceOf(host); len(e.recentStalls(h.now)) == 0 && !h.Host(host).Overloaded {
 		e.link = linkEvidence{failedFor, h.now}
 	}
 }
@@ -52,11 +53,11 @@ func (s HostStatus) DescribeLink(host string) string {
 }
 
 // standbysStalledFor returns for how long no standby of the sync rule has flushed any of the WAL that the primary has.
-// It returns 0 unless the standbys could elect a primary among themselves.
+// It returns 0 unless the standbys could elect a primary among themselves, and while the primary's host is overloaded.
 func standbysStalledFor(v *View, primary *Member) time.Duration {
 	l := &v.Leadership
 	standbys := ElectionRule(l).Standbys
-	if l.Paused || len(standbys) == 0 || primary.Report.State != Running {
+	if l.Paused || len(standbys) == 0 || primary.Report.State != Running || primary.HostStatus.Overloaded {
 		return 0
 	}
 

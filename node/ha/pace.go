@@ -94,3 +94,28 @@ func servesWell(v *InstanceView, o *Observation) bool {
 	}
 	return !l.UsesLease() && o.CommitWait < CheckInterval/2 && !slices.ContainsFunc(l.Rule.Standbys, isMissing)
 }
+
+// LoginInterval is the longest time between two new connections to a primary that shows no sign of trouble.
+const LoginInterval = 20 * time.Second
+
+// LoginCause is what decides on a login, apart from the instance and its cluster.
+type LoginCause struct {
+	Due        bool          // LoginInterval has passed
+	SinceLast  time.Duration // since a health check last logged in
+	Overloaded bool          // the host
+}
+
+// NeedsLogin reports whether a health check must open a new connection. Only a primary is replaced for failing checks,
+// and it may resume in an election for passing one. On an overloaded host slowness is expected, so suspicion at most
+// doubles the logins.
+func NeedsLogin(self model.Incarnation, o *Observation, l *model.Leadership, c LoginCause) bool {
+	leads := o.Primary || o.Unresponsive && l.Primary == self
+	switch {
+	case o.Primary && l.Phase == model.Recruiting, o.Unresponsive && l.Phase != model.Steady: // of unknown role
+		return true
+	case !leads || c.Due:
+		return leads
+	}
+	suspect := o.Unresponsive || o.CommitWait >= CheckInterval
+	return suspect && (!c.Overloaded || c.SinceLast >= LoginInterval/2)
+}

@@ -61,3 +61,35 @@ func TestPace(t *testing.T) {
 		}
 	}
 }
+
+func TestNeedsLogin(t *testing.T) {
+	const self = "aaaaaaaa"
+	steady := model.Leadership{Phase: model.Steady, Primary: self}
+	following := model.Leadership{Phase: model.Steady, Primary: "bbbbbbbb"}
+	election := model.Leadership{Phase: model.Recruiting}
+	primary := ha.Observation{PostgresStatus: ha.PostgresStatus{Primary: true}}
+	waiting := ha.Observation{PostgresStatus: ha.PostgresStatus{Primary: true, CommitWait: ha.CheckInterval}}
+	silent := ha.Observation{Unresponsive: true}
+	overloaded := ha.LoginCause{Overloaded: true, SinceLast: ha.CheckInterval}
+
+	for name, c := range map[string]struct {
+		o     ha.Observation
+		l     model.Leadership
+		cause ha.LoginCause
+		want  bool
+	}{
+		"healthy primary":               {primary, steady, ha.LoginCause{}, false},
+		"healthy primary, when due":     {primary, steady, ha.LoginCause{Due: true, Overloaded: true}, true},
+		"waiting commit":                {waiting, steady, ha.LoginCause{}, true},
+		"waiting commit, overloaded":    {waiting, steady, overloaded, false},
+		"silent primary, overloaded":    {silent, steady, overloaded, false},
+		"silent primary, after a while": {silent, steady, ha.LoginCause{Overloaded: true, SinceLast: ha.LoginInterval / 2}, true},
+		"silent standby":                {silent, following, ha.LoginCause{Due: true}, false},
+		"silent in an election":         {silent, election, overloaded, true},
+		"primary in an election":        {primary, election, overloaded, true},
+	} {
+		if got := ha.NeedsLogin(self, &c.o, &c.l, c.cause); got != c.want {
+			t.Errorf("%s: got %t", name, got)
+		}
+	}
+}

@@ -22,12 +22,14 @@ func decideSteady(v View) Decision {
 	reason, failed := primaryFailed(&v, primary)
 	switch {
 	case primary != nil && awaitsComparison(&l, primary):
-		if failed {
+		if failed && !v.allCold() { // otherwise an election would wait for the same comparison
 			if d := startFailover(v, primary, reason); d.Next != nil {
 				return d
 			}
 		}
 		return startComparison(v, primary)
+	case failed && primary != nil && v.mayBeBooting(primary):
+		return Decision{Waiting: describeAwaited(primary)}
 	case failed:
 		d := startFailover(v, primary, reason)
 		if d.Next != nil || !runningDiskFull(primary) {

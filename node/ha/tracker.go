@@ -110,6 +110,9 @@ func (t *ClusterTracker) Observe(v *View, now time.Duration) {
 		}
 		p.observe(member, primary, l.Epoch, now)
 		p.observeColdStart(member, newPhase, now)
+		if member.awaitsCPU(now-p.stateSince) && (l.Phase != model.Steady || member == primary) {
+			p.progressAt = now // a steady cluster does without such a standby
+		}
 		member.HighWater = p.updateHighWater(&l, member)
 		if catchUp != t.catchUp && catchUp.Incarnation == member.Incarnation {
 			p.progressAt = now // a new catch-up gets the full timeout

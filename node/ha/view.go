@@ -169,7 +169,7 @@ type Report struct {
 	State       State             `json:"state"`
 	// Detail describes the current activity or the last error.
 	Detail string `json:"detail,omitempty"`
-	// Queued is true if the instance's next step waits in the job queue of its host. Detail describes the wait.
+	// Queued is true if the instance's next step waits for its turn on the host. Detail describes the wait.
 	Queued bool `json:"queued,omitempty"`
 	// Failure, if not empty, is why the instance cannot be the primary now, for example a crash.
 	Failure string `json:"failure,omitempty"`
@@ -232,6 +232,8 @@ type Report struct {
 	HealthCheckAge time.Duration `json:"healthCheckAge"`
 	// StarvedFor is the part of HealthCheckAge in which PostgreSQL or the agent was waiting for a CPU.
 	StarvedFor time.Duration `json:"starvedFor,omitempty"`
+	// Overloaded is true if the processes of the host wait long for a CPU; see package budget.
+	Overloaded bool `json:"overloaded,omitempty"`
 	// Progress is an opaque value that changes while the instance is cloning, recovering or writing.
 	Progress uint64 `json:"progress"`
 	// Version is the PostgreSQL version, such as "15.18".
@@ -439,6 +441,14 @@ func (m *Member) failed() bool { return m.HostStatus.failed(m.Age) }
 // hasReport reports whether m.Report describes the assigned incarnation.
 func (m *Member) hasReport() bool {
 	return m.Report.Incarnation == m.Incarnation && m.Incarnation != ""
+}
+
+// awaitsCPU reports whether only other work of its host keeps m from starting: it waits for its turn, or starts slowly
+// on an overloaded host. stateAge is the time since its state has changed.
+func (m *Member) awaitsCPU(stateAge time.Duration) bool {
+	r := &m.Report
+	slow := r.State == Starting && !r.Unresponsive && r.Overloaded && stateAge < StarvedTimeout
+	return m.inContact() && (r.Queued && r.State == Down || slow)
 }
 
 // crashed reports whether m has failed and PostgreSQL is down.

@@ -51,6 +51,8 @@ func InstallationStatus(v Installation) api.InstallationStatus {
 	status.Partial = v.Partial
 	status.Problems = append([]api.Problem{}, slices.Concat(v.checkRaft(), v.checkHosts(), v.Found.Problems)...)
 
+	status.Notes = slices.Concat(v.overloadNotes(), status.Notes)
+
 	catalog := AllProblems(v.Features)
 	for n := range status.Problems {
 		p := &status.Problems[n]
@@ -183,6 +185,17 @@ func (v *Installation) checkHosts() (found []api.Problem) {
 		}
 	}
 	return found
+}
+
+// overloadNotes names each overloaded host. That is no problem by itself: the clusters that suffer say so.
+func (v *Installation) overloadNotes() (notes []string) {
+	for n := range v.Hosts {
+		if host := &v.Hosts[n]; host.Status.Overloaded {
+			notes = append(notes, "host "+host.Name+" is overloaded: its processes wait for a CPU, "+
+				"so pgctl waits longer for answers and postpones routine work; see pgctl explain guides/capacity")
+		}
+	}
+	return notes
 }
 
 func formatAge(d time.Duration) string { return d.Truncate(time.Second).String() }

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/pgctl/pgctl/internal/durable"
@@ -84,6 +85,24 @@ type InstanceTLS struct {
 	RecordEvent func(model.Event)
 
 	expiries sync.Map // model.TLSExpiries by model.Incarnation
+	assigned atomic.Pointer[assignedNames]
+}
+
+// assignedNames is the result of clusterNames for a version of its inputs.
+type assignedNames struct {
+	version uint64
+	names   map[string]names.Names
+}
+
+// clusterNames is like the function, but reads all clusters only once for all instances.
+func (t *InstanceTLS) clusterNames(state *fsm.State) map[string]names.Names {
+	version := max(state.Changed(fsm.ClustersTopic), state.Changed(fsm.SettingsTopic))
+	last := t.assigned.Load()
+	if last == nil || last.version != version {
+		last = &assignedNames{version, clusterNames(state)}
+		t.assigned.Store(last)
+	}
+	return last.names
 }
 
 func (t *InstanceTLS) dir() string { return filepath.Join(t.Host.Config.DataDir, "certificates") }
@@ -118,7 +137,7 @@ func (t *InstanceTLS) Controller() service.Controller {
 		Reconcile: func(ctx context.Context, key service.Key) (time.Duration, error) {
 			state := t.Store.State()
 			if i, exists := state.Instance(key.Instance); exists {
-				return postgresRenewRetry, t.ensure(ctx, i, aliases(state, clusterNames(state), i))
+				return postgresRenewRetry, t.ensure(ctx, i, aliases(state, t.clusterNames(state), i))
 			}
 			return postgresRenewRetry, t.removeUnused()
 		},
@@ -128,7 +147,7 @@ func (t *InstanceTLS) Controller() service.Controller {
 // keys uses no store index as a version. The host's topic changes with every step of a failover, which must not have to
 // share the CPU with the verification of all certificates.
 func (t *InstanceTLS) keys(state *fsm.State) service.Keys {
-	assigned := clusterNames(state)
+	assigned := t.clusterNames(state)
 	keys := service.Keys{{}: 0}
 	certificates := state.Changed(fsm.CertificatesTopic)
 	for i := range state.InstancesOf(t.Host.Config.Name) {

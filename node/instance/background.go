@@ -46,6 +46,8 @@ type BackgroundReconciler struct {
 	Inputs func(cluster string) uint64
 	// OnPrimary restricts it to an instance of which [node.Task.IsOpenPrimary] is true.
 	OnPrimary bool
+	// Deferrable makes it wait for a reconciliation that is [node.Task.Routine], unless a user asks for one.
+	Deferrable bool
 	// New returns the reconciler of one instance. It must not block.
 	New func(self model.Instance, pg *control.Handle) Reconciler
 }
@@ -61,6 +63,7 @@ func backgroundReconcilers(deps Deps, c *components) []BackgroundReconciler {
 	credentials := &credentialKeeper{env: c.env, secrets: c.secrets, changeIndex: deps.Changed}
 	readiness := builtIn("readiness", 0, time.Minute, c.observer.readiness)
 	readiness.Needs = []ha.Need{needReadinessInputs}
+	readiness.Deferrable = true
 	return append([]BackgroundReconciler{
 		readiness,
 		builtIn("acknowledged-wal", 0, time.Minute, recordAcknowledged(c.state)),
@@ -97,7 +100,11 @@ func newBackgroundRunner(e env, list []BackgroundReconciler) *backgroundRunner {
 func (r *backgroundRunner) startDue(task node.Task) {
 	for _, job := range r.jobs {
 		if cause := job.claim(r.ctx, &task); cause != notDue {
-			r.wg.Go(func() { job.run(r.ctx, task, cause) })
+			task.Turn.Share()
+			r.wg.Go(func() {
+				defer task.Turn.Done()
+				job.run(r.ctx, task, cause)
+			})
 		}
 	}
 }
@@ -161,6 +168,9 @@ func (j *backgroundJob) claim(ctx context.Context, task *node.Task) runCause {
 	j.outdated = j.outdated || inputs != j.inputs || task.Requested
 	j.inputs = inputs
 	if ctx.Err() != nil || j.running || j.now() < j.nextRun || (j.spec.OnPrimary && !task.IsOpenPrimary()) {
+		return notDue
+	}
+	if j.spec.Deferrable && !task.Routine && !task.Requested {
 		return notDue
 	}
 

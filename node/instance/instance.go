@@ -8,6 +8,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/budget"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/raftstore/fsm"
@@ -49,6 +50,7 @@ type Deps struct {
 	Guard      *Guard // nil if the guard is disabled
 	Units      bool   // start PostgreSQL in transient systemd units
 	Gate       portGate
+	Budget     *budget.Budget                 // may be nil
 	DiskProbes *control.DiskProbes            // may be nil
 	Reserves   *reserve.Disks                 // may be nil
 	Versions   func() []model.PostgresVersion // PostgreSQL versions installed on this host

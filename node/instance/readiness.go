@@ -194,7 +194,7 @@ func (k *readinessKeeper) tryLogin(
 			*t = loginTrial{trial: trial{at: k.now(), inputs: inputs}}
 			return
 		}
-		if clock.Sleep(ctx, loginPause) != nil {
+		if k.budget.Overloaded() || clock.Sleep(ctx, loginPause) != nil { // a later trial decides
 			return
 		}
 	}

@@ -176,16 +176,19 @@ func (s *startSteps) unlockAgent(ctx context.Context) error {
 
 // awaitRunning waits until PostgreSQL accepts connections, which may require crash recovery.
 func awaitRunning(ctx context.Context, pg *control.Instance) error {
-	return clock.Poll(ctx, pollInterval, func() (bool, error) {
+	for delay := pollInterval; ; delay = clock.NextPoll(delay) {
 		seen, err := pg.Observe(ctx)
 		switch {
 		case err == nil && seen.State == control.Running:
-			return true, nil
+			return nil
 		case seen.State == control.Down:
-			return true, pg.StartupFailure()
+			return pg.StartupFailure()
 		case control.IsLockedOut(err):
-			return true, err
+			return err
 		}
-		return false, nil
-	})
+
+		if err := clock.Sleep(ctx, delay); err != nil {
+			return err
+		}
+	}
 }

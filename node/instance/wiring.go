@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/budget"
 	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/postgres/control"
 )
@@ -18,6 +19,7 @@ type env struct {
 	log         *slog.Logger
 	now         func() time.Duration
 	timetable   ha.Timetable
+	budget      *budget.Budget // may be nil
 	roles       *rolesVersion
 	recordEvent func(model.Event)
 	hooks       *Hooks
@@ -78,6 +80,7 @@ func openComponents(deps Deps, self model.Instance, cluster model.Cluster) (*com
 		Log:         log,
 		User:        deps.userOf(&cluster),
 		DiskProbes:  deps.DiskProbes,
+		Stretch:     deps.Budget.Stretch,
 		WALRoot:     walRoot,
 		OtherPort:   cluster.Status.OtherPort,
 		MoreSockets: func() []string { return c.cluster.spec().SocketDirs },
@@ -100,6 +103,7 @@ func openComponents(deps Deps, self model.Instance, cluster model.Cluster) (*com
 		log:         log,
 		now:         deps.Clock,
 		timetable:   ha.TimetableOf(self.Incarnation),
+		budget:      deps.Budget,
 		roles:       &rolesVersion{read: pg.RolesVersion},
 		recordEvent: deps.RecordEvent,
 		hooks:       &deps.Hooks,

@@ -17,6 +17,7 @@ import (
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/internal/panics"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/budget"
 	"github.com/pgctl/pgctl/raftstore/fsm"
 )
 
@@ -70,7 +71,9 @@ type Controller struct {
 	Topics []fsm.Topic
 	Resync time.Duration          // if positive, the longest time between two calls of Keys
 	Wake   func() <-chan struct{} // if not nil, is called before Keys and returns a channel that signals other changes
-	Pause  time.Duration          // the shortest time between two calls of Keys; merges the many changes of a failover
+	// Pause is the shortest time between two calls of Keys. It merges the many changes of a failover. A pause of a second
+	// or more grows while the host is overloaded, since no failover waits for such a controller.
+	Pause time.Duration
 
 	// Reconcile does the work of one key. Calls for one key never overlap, and those for different keys do not wait for
 	// each other, unless Workers is set. If again is positive, it is called again after that time at the latest. After
@@ -80,6 +83,9 @@ type Controller struct {
 	// New replaces Reconcile for work that remembers something between calls. It is called when a key has appeared, and
 	// the result is used until the key disappears or the controller stops.
 	New func(Key) Step
+
+	// Routine makes each reconciliation wait for a turn of [budget.Routine], behind the starts and failovers of the host.
+	Routine bool
 
 	Interrupt  bool          // a new version cancels the reconciliation of the old one
 	Workers    int           // limit of concurrent reconciliations; 0 means none
@@ -98,12 +104,13 @@ type StateWatcher interface {
 	Wait(ctx context.Context, index uint64, topics ...fsm.Topic) (*fsm.State, error)
 }
 
-// Runtime runs controllers. All exported fields are required.
+// Runtime runs controllers. All exported fields but Budget are required.
 type Runtime struct {
 	Host        string
 	Store       StateWatcher
 	RecordEvent func(model.Event)
 	Log         *slog.Logger
+	Budget      *budget.Budget
 
 	mu    sync.Mutex // guards stats, and the keys of all loops
 	stats map[string]Stats
@@ -174,7 +181,11 @@ func (l *loop) watch(ctx context.Context) error {
 		}
 		l.setKeys(keys)
 
-		if l.Pause > 0 && clock.Sleep(ctx, l.Pause) != nil {
+		pause := l.Pause
+		if pause >= time.Second {
+			pause = l.Budget.Stretch(pause)
+		}
+		if pause > 0 && clock.Sleep(ctx, pause) != nil {
 			return nil
 		}
 		if err := l.await(ctx, state.Index(), wake); err != nil {
@@ -318,6 +329,14 @@ func (l *loop) reconcile(ctx context.Context, key Key) (e model.Event) {
 }
 
 func (l *loop) call(ctx context.Context, key Key, s *keyState) (again time.Duration, err error) {
+	if l.Routine {
+		turn, err := l.Budget.Await(ctx, budget.Routine)
+		if err != nil {
+			return 0, err
+		}
+		defer turn.Done()
+	}
+
 	if l.New == nil {
 		return l.Reconcile(ctx, key)
 	}

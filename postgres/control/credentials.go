@@ -94,7 +94,7 @@ func (i *Instance) ensureLDAPFile(hba string) error {
 // AcceptsPassword reports whether another member lets the replication role log in with password. An error means that
 // the answer is unknown.
 func (i *Instance) AcceptsPassword(ctx context.Context, member config.Upstream, password string) (bool, error) {
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	ctx, cancel := context.WithTimeout(ctx, i.exchangeTimeout())
 	defer cancel()
 
 	cfg, err := upstreamConfig(member)

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
@@ -36,6 +37,8 @@ type Options struct {
 	OnRepair    func(what string) // called for each configuration repair; may be nil, must not block
 	Log         *slog.Logger
 
+	// Stretch returns a timeout for the present load of the host. It may be nil.
+	Stretch func(time.Duration) time.Duration
 	// DataLink returns the link by which the next postmaster is to know its data directory, or "". It may be nil.
 	DataLink func() string
 	// HostCertificates is model.ClusterSpec.HasHostCertificates. It may be nil.

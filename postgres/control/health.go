@@ -118,7 +118,7 @@ func (i *Instance) probeLogin(ctx context.Context) error {
 		if responded(err) {
 			return err
 		}
-	case <-time.After(queryTimeout / 2):
+	case <-time.After(i.exchangeTimeout() / 2):
 	}
 
 	all.Go(func() { results <- i.probeReplication(ctx) })

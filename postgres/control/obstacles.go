@@ -152,7 +152,7 @@ func (i *Instance) restrictionOfAll(ctx context.Context, sql string, databases [
 // has to wait, or fails for a reason that concerns only the agent.
 func (i *Instance) LoginRefusal(ctx context.Context) string {
 	const codeLockTimeout = "55P03" // lock_not_available
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	ctx, cancel := context.WithTimeout(ctx, i.exchangeTimeout())
 	defer cancel()
 
 	conn, err := i.Open(ctx, "pgctl-probe", "postgres", nil)

@@ -105,7 +105,7 @@ func Fetch(ctx context.Context, member config.Upstream, size int) error {
 // old, and reports whether there was one. Call it when the standby has no WAL receiver: an upstream that
 // missed the disconnect would reject new receivers until wal_sender_timeout.
 func (i *Instance) FreeSlot(ctx context.Context, upstream config.Upstream) (freed bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	ctx, cancel := context.WithTimeout(ctx, i.exchangeTimeout())
 	defer cancel()
 	conn, err := dialMember(ctx, upstream)
 	if err != nil {

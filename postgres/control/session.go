@@ -17,6 +17,14 @@ import (
 // queryTimeout bounds each exchange with PostgreSQL, so that a hung instance cannot block the agent.
 const queryTimeout = time.Second
 
+// exchangeTimeout returns queryTimeout, or more on an overloaded host. What times out would only be repeated.
+func (h *Handle) exchangeTimeout() time.Duration {
+	if h.Stretch == nil {
+		return queryTimeout
+	}
+	return h.Stretch(queryTimeout)
+}
+
 // lockWaitTime is long enough for the lock_timeout of the agent's session to end a statement.
 const lockWaitTime = 600 * time.Millisecond
 
@@ -103,7 +111,7 @@ func closeConn(c *pgx.Conn) error {
 // session runs f on the agent's persistent session, opening it if necessary. If the connection turns out to
 // be closed, f runs again on a new one. Like that of Open, the session may be served by a WAL sender.
 func (i *Instance) session(ctx context.Context, f func(context.Context, *pgx.Conn) error) error {
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	ctx, cancel := context.WithTimeout(ctx, i.exchangeTimeout())
 	defer cancel()
 
 	select {
@@ -144,7 +152,7 @@ func extendDeadline(parent context.Context, minimum time.Duration) (context.Cont
 // patientSession is like session, but f continues after a timeout, and so the connection survives. If it returns an
 // error, f may still be running.
 func (i *Instance) patientSession(ctx context.Context, f func(context.Context, *pgx.Conn) error) error {
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	ctx, cancel := context.WithTimeout(ctx, i.exchangeTimeout())
 	defer cancel()
 
 	select {
@@ -312,7 +320,7 @@ func (i *Instance) exec(ctx context.Context, sql string, args ...any) error {
 // Show returns the value of a parameter as seen by a new session. If SQL has locked out both of the agent's roles, it
 // asks the established session, so that a standby can still be promoted and then repair them.
 func (i *Instance) Show(ctx context.Context, setting string) (value string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	ctx, cancel := context.WithTimeout(ctx, i.exchangeTimeout())
 	defer cancel()
 
 	show := func(ctx context.Context, c *pgx.Conn) error {

@@ -37,7 +37,7 @@ func (i *Instance) ClearSlotXmins(ctx context.Context, incarnations []model.Inca
 // clearSlotXmin briefly streams from the slot and sends empty hot standby feedback, because no SQL function
 // resets a slot's xmin. See "Streaming Replication Protocol" in the PostgreSQL manual.
 func (i *Instance) clearSlotXmin(ctx context.Context, slot string) error {
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	ctx, cancel := context.WithTimeout(ctx, i.exchangeTimeout())
 	defer cancel()
 
 	conn, err := i.dial(ctx, "postgres", session.Agent("pgctl-agent", i.Version.Major).InWALSender())

@@ -13,10 +13,10 @@ import (
 	"slices"
 	"strings"
 	"syscall"
-	"time"
 
 	"github.com/pgctl/pgctl/internal/redact"
 	"github.com/pgctl/pgctl/internal/untrusted"
+	"github.com/pgctl/pgctl/system/process"
 	"github.com/pgctl/pgctl/system/systemd"
 )
 
@@ -131,7 +131,7 @@ func (h *Handle) toolCommand(ctx context.Context, dir, name string, args ...stri
 	cmd.Env = h.environment()
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Credential: h.credential}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
-	cmd.WaitDelay = time.Second
+	cmd.WaitDelay = process.OutputDelay
 	return cmd, nil
 }
 

@@ -147,7 +147,7 @@ func (c Child) run(ctx context.Context, input []byte, output io.Writer) error {
 	cmd.Stdout = output
 	cmd.Stderr = output
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Credential: c.Credential}
-	cmd.WaitDelay = time.Second
+	cmd.WaitDelay = OutputDelay
 
 	if err := cmd.Start(); err != nil {
 		return err

@@ -22,6 +22,10 @@ import (
 	"github.com/pgctl/pgctl/system/userfs"
 )
 
+// OutputDelay is exec.Cmd.WaitDelay for a program that is not meant to leave processes behind. When it has passed, the
+// output is lost and the command fails, so it must outlast any wait of this process for a CPU.
+const OutputDelay = 30 * time.Second
+
 // Local manages processes on this host. A process is identified by its PID and its start time in clock ticks
 // since boot, so that a reused PID is never signalled. The zero value is ready to use.
 type Local struct {
@@ -53,10 +57,11 @@ func (l Local) Start(
 	}
 
 	s, err := readStat(cmd.Process.Pid) // exists until this process reaps it
+	go func() { _ = cmd.Wait() }()      // only reaps it; the result is in the log
 	if err != nil {
 		return 0, 0, fmt.Errorf("read process status of %s: %w", path, err)
 	}
-	return s.pid, s.started, cmd.Process.Release()
+	return s.pid, s.started, nil
 }
 
 // OpenLog opens or creates a log file for appending, as the user of credential. A file that this user cannot write,
@@ -132,7 +137,7 @@ func reserveThread(task func()) {
 	}
 }
 
-// Alive reports whether the process is running. It reaps the process if it is an exited child of the caller.
+// Alive reports whether the process is running.
 func (Local) Alive(pid int, started uint64) bool {
 	s, err := readStat(pid)
 	return err == nil && s.started == started && s.running()
@@ -163,16 +168,8 @@ type stat struct {
 	cpuTicks uint64 // utime + stime
 }
 
-// running reports whether the process has not exited. It reaps a zombie child of this process.
-func (s stat) running() bool {
-	if s.state != 'Z' && s.state != 'X' {
-		return true
-	}
-	if s.parent == os.Getpid() {
-		_, _ = syscall.Wait4(s.pid, nil, syscall.WNOHANG, nil) // another goroutine may have reaped it
-	}
-	return false
-}
+// running reports whether the process has not exited.
+func (s stat) running() bool { return s.state != 'Z' && s.state != 'X' }
 
 func readStat(pid int) (stat, error) {
 	text, err := readFile("/proc/" + strconv.Itoa(pid) + "/stat")

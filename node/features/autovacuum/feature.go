@@ -49,10 +49,11 @@ func NewManager(env feature.Env) *Manager {
 // New returns the feature that rebuilds autovacuum's counters.
 func New(m *Manager) feature.Feature {
 	return feature.Feature{HostControllers: []service.Controller{{
-		Name:   "autovacuum",
-		Keys:   m.keys,
-		New:    m.newStep,
-		Topics: []fsm.Topic{fsm.HostTopic(m.env.Config.Name)},
+		Name:    "autovacuum",
+		Routine: true,
+		Keys:    m.keys,
+		New:     m.newStep,
+		Topics:  []fsm.Topic{fsm.HostTopic(m.env.Config.Name)},
 		Wake: func() <-chan struct{} {
 			_, changed := m.env.Node.Roles()
 			return changed

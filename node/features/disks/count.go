@@ -58,6 +58,7 @@ func (m *meter) countController() service.Controller {
 		Wake:      func() <-chan struct{} { return m.countDue },
 		Keys:      m.countRequests,
 		Reconcile: m.countDisk,
+		Routine:   true,
 	}
 }
 

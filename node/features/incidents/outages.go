@@ -84,7 +84,7 @@ func (w *watcher) watch(ctx context.Context) error {
 		changed := w.clusters == nil || w.ongoing || state.Index() != w.index
 		if changed || !w.env.Node.Observer.CalmFor(calmInterval+busyInterval) {
 			w.sampleAll(state, now)
-			interval = busyInterval
+			interval = min(w.env.Budget.Stretch(busyInterval), calmInterval)
 		} else {
 			w.calmAt = now
 			interval = calmInterval

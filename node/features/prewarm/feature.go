@@ -76,9 +76,10 @@ func keyOf(i model.Instance) service.Key {
 
 func (h *host) listController() service.Controller {
 	return service.Controller{
-		Name:   "hot-blocks",
-		Topics: []fsm.Topic{fsm.HostTopic(h.Config.Name), fsm.SettingsTopic},
-		Pause:  time.Second,
+		Name:    "hot-blocks",
+		Topics:  []fsm.Topic{fsm.HostTopic(h.Config.Name), fsm.SettingsTopic},
+		Pause:   time.Second,
+		Routine: true,
 		Wake: func() <-chan struct{} {
 			_, changed := h.Node.Roles()
 			return changed
@@ -94,10 +95,11 @@ func (h *host) listController() service.Controller {
 
 func (h *host) loadController() service.Controller {
 	return service.Controller{
-		Name:   "prewarm",
-		Topics: []fsm.Topic{fsm.HostTopic(h.Config.Name), fsm.SettingsTopic},
-		Pause:  time.Second,
-		Wake:   func() <-chan struct{} { return section.Changed(h.Handover) },
+		Name:    "prewarm",
+		Topics:  []fsm.Topic{fsm.HostTopic(h.Config.Name), fsm.SettingsTopic},
+		Pause:   time.Second,
+		Routine: true,
+		Wake:    func() <-chan struct{} { return section.Changed(h.Handover) },
 		Keys: func(state *fsm.State) service.Keys {
 			return h.keys(state, func(i model.Instance) uint64 {
 				l, _ := state.Leadership(i.Cluster)

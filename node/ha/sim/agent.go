@@ -57,6 +57,7 @@ type agent struct {
 
 	failsafe failsafeState
 	pacing   pacing
+	share    budgetShare
 
 	confirmed       *ha.Confirmation
 	confirmedPID    uint64
@@ -94,8 +95,13 @@ func (w *World) onIterate(h int, id uint64) {
 		w.rest(h)
 		return
 	}
+	if a.stateVersion != w.hosts[h].applied {
+		a.share.poller.NoteNews(w.now)
+	}
 	a.stateVersion = w.hosts[h].applied
-	w.after(w.localDelay()/4, evObserve, h, 0, id)
+	m := w.hosts[h].machine
+	m.observations++
+	w.after(w.localDelay()/4+m.run(w.now, observationCost), evObserve, h, 0, id)
 }
 
 // onObserve observes the instance, calls ha.Act and starts the next step. It mirrors agent.iterate in package
@@ -142,9 +148,10 @@ func (w *World) onObserve(h int, id uint64) {
 		w.collectOperation(h, &v)
 	}
 	steps := ha.Act(v)
-	w.publish(h, v, observed)
+	queued := w.queueStart(h, &v, steps)
+	w.publish(h, v, observed, queued)
 	busy := l.Phase != model.Steady || a.op.active
-	if len(steps) == 0 {
+	if len(steps) == 0 || queued != "" {
 		w.cancelSuperseded(h, nil)
 		w.maybeReconcile(h, l)
 	} else {
@@ -162,13 +169,22 @@ func (w *World) onObserve(h int, id uint64) {
 		}
 	}
 	if w.Calm && w.slowDown(h, &v, a.op.active || len(steps) > 0) {
+		w.spacePoll(h, a.pacing.pace, 0)
 		return
 	}
-	next := ha.PollInterval(&v, w.now-a.progressAt)
-	if busy {
-		next = busyPollInterval
+	w.wake(h, w.spacePoll(h, ha.Suspicious, w.pollInterval(h, &v, busy))+w.localDelay()/8)
+}
+
+// pollInterval mirrors agent.pollInterval in package node, coarsely.
+func (w *World) pollInterval(h int, v *ha.InstanceView, busy bool) time.Duration {
+	switch a := &w.hosts[h].agent; {
+	case a.report.Queued:
+		return ha.CalmInterval
+	case busy:
+		return busyPollInterval
+	default:
+		return ha.PollInterval(v, w.now-a.progressAt)
 	}
-	w.wake(h, next+w.localDelay()/8)
 }
 
 func (w *World) startOperation(h int, step ha.Step, v ha.InstanceView) {
@@ -198,6 +214,7 @@ func (w *World) collectOperation(h int, v *ha.InstanceView) {
 	a := &w.hosts[h].agent
 	failed := a.op.failed
 	a.op = operation{}
+	a.share.poller.NoteNews(w.now)
 	v.Postgres.Busy = "observing again" // this view was observed before the step ended
 	if failed != "" {
 		w.handleStepError(h, failed)
@@ -240,13 +257,16 @@ func sameRule(a, b *model.SyncRule) bool {
 }
 
 // publish updates the agent's report and sends a heartbeat immediately if the report changed.
-func (w *World) publish(h int, v ha.InstanceView, observed ha.Observation) {
+func (w *World) publish(h int, v ha.InstanceView, observed ha.Observation, queued string) {
 	a := &w.hosts[h].agent
-	d := ha.Activity{LastError: a.lastError, IncarnationLost: a.lostReason, Restarted: a.report.Restarted}
+	d := ha.Activity{Queued: queued, LastError: a.lastError, IncarnationLost: a.lostReason, Restarted: a.report.Restarted}
 	if a.op.active {
 		d.Step = &a.op.step
 	}
 	report := ha.NewReport(v, observed, d)
+	if !report.SameStateAndProgress(&a.report) {
+		a.share.poller.NoteNews(w.now)
+	}
 	changed := !report.SameState(&a.report) ||
 		v.Leadership.Phase != model.Steady &&
 			(!report.SameStateAndProgress(&a.report) || w.now-a.reportedAt >= ha.TickInterval)
@@ -350,7 +370,7 @@ func (w *World) onHealthCheck(h int) {
 	w.checkDisk(h)
 	w.probePort(h)
 	a.diskFull = (a.observed.State == ha.Running || a.observed.Crashed) && x.fullUntil > w.now
-	if a.loginEnds == 0 && x.pg.primary && w.now < x.machine.starvedUntil {
+	if a.loginEnds == 0 && (x.pg.primary && w.now < x.machine.starvedUntil || w.needsLogin(h)) {
 		a.loginEnds = w.now + w.login(h)
 	}
 	switch {

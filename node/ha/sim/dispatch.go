@@ -33,7 +33,7 @@ func (w *World) handle(e event) {
 	}
 	later := max(x.frozenUntil, w.hangEnd(x, e.kind))
 	if later <= w.now && !e.ready {
-		later, e.ready = w.now+w.cpuWait(h), true
+		later, e.ready = w.now+w.eventWait(h, e.kind), true
 	}
 	if later > w.now {
 		e.at, e.order = later+w.localDelay(), w.order+1

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/ha"
 )
 
 // fleet is several clusters on three machines, over which their primaries are spread. They share only the CPUs; each
@@ -17,19 +18,27 @@ type fleet struct {
 func newFleet(t *testing.T, seed uint64, clusters int, hostTimeout time.Duration) *fleet {
 	f := &fleet{}
 	for k := range clusters {
-		w := New(Options{
-			Seed: seed*100 + uint64(k), Instances: servers, Acks: 1, Benign: true, HostTimeout: hostTimeout,
-			WriteInterval: []time.Duration{40 * time.Millisecond, time.Minute}[k/servers%2], FaultInterval: time.Hour,
-			SlowReloadOdds: 1000, ReplayBatch: 100,
+		f.add(Options{
+			Seed: seed*100 + uint64(k), HostTimeout: hostTimeout,
+			WriteInterval: []time.Duration{40 * time.Millisecond, time.Minute}[k/servers%2],
 		})
-		w.oracle.mayWait = true
-		for h := range w.hosts {
-			w.hosts[h].machine = &f.machines[(h+k)%servers]
-		}
-		f.worlds = append(f.worlds, w)
 	}
 	f.run(t, 15*time.Second)
 	return f
+}
+
+// add adds a cluster of three instances without random faults.
+func (f *fleet) add(o Options) {
+	o.Instances, o.Acks = servers, 1
+	o.Benign, o.FaultInterval = true, time.Hour
+	o.SlowReloadOdds, o.ReplayBatch = 1000, 100
+
+	w := New(o)
+	w.oracle.mayWait = true
+	for h := range w.hosts {
+		w.hosts[h].machine = &f.machines[(h+len(f.worlds))%servers]
+	}
+	f.worlds = append(f.worlds, w)
 }
 
 func (f *fleet) now() time.Duration { return f.worlds[0].now }
@@ -40,6 +49,11 @@ func (f *fleet) run(t *testing.T, d time.Duration) {
 		for _, w := range f.worlds {
 			if w.Run(next); w.Violation() != "" {
 				t.Fatalf("seed %d: %s", w.Seed, w.Violation())
+			}
+		}
+		for m := range f.machines {
+			if next%ha.HeartbeatInterval == 0 {
+				f.machines[m].tick(next)
 			}
 		}
 	}

@@ -67,8 +67,10 @@ func (w *World) onHeartbeat(h int, again bool) {
 		m.report.StarvedFor = x.agent.starvedFor + ha.CheckDelay(x.agent.checkedAt, w.now)
 		m.report.PortError = x.agent.port.failure
 		m.report.StoreAge = w.now - x.contactAt
+		m.report.Overloaded = x.machine.budget.Overloaded()
 		m.report.UnackedFor = w.now - x.agent.ackedAt
-		m.report.Writing = report.Primary && report.Open && x.agent.pacing.pace.IsWriting(w.now-x.agent.progressAt)
+		idle := w.now - x.agent.progressAt - x.agent.share.postponed
+		m.report.Writing = report.Primary && report.Open && x.agent.pacing.pace.IsWriting(idle)
 		if m.report.Writing && x.keepalivesLeft == 0 {
 			w.after(ha.TickInterval, evHeartbeat, h, keepalive, x.generation)
 		}

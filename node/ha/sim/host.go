@@ -188,6 +188,7 @@ func (w *World) startDaemon(h int) {
 func (w *World) killDaemon(h int) {
 	x := &w.hosts[h]
 	x.daemon, x.leads = false, false
+	w.leaveBudget(h)
 	x.generation++
 	if w.raft.leader == h {
 		w.raft.leader = -1

@@ -4,6 +4,7 @@ import "time"
 
 // machine is the CPU of a host. Several worlds, each with its own cluster, can share one.
 type machine struct {
+	cpu
 	lag          time.Duration // longest wait for a CPU while starved
 	starvedUntil time.Duration
 	loginsUntil  time.Duration // when the logins that have begun will have ended
@@ -29,9 +30,17 @@ func (m *machine) starve(lag, until time.Duration) { m.lag, m.starvedUntil = lag
 func (w *World) cpuWait(h int) time.Duration {
 	m := w.hosts[h].machine
 	if w.now >= m.starvedUntil {
-		return 0
+		return time.Duration(w.intN(int(2 * m.delay(w.now))))
 	}
 	return min(time.Duration(w.intN(int(m.lag)))+max(m.loginsUntil-w.now, 0), m.starvedUntil-w.now)
+}
+
+// eventWait is cpuWait for the process that handles an event. The weight of the daemon counts only on a finite CPU.
+func (w *World) eventWait(h int, k eventKind) time.Duration {
+	if k < evStartup && w.hosts[h].machine.cores > 0 {
+		return w.cpuWait(h) / daemonWeight
+	}
+	return w.cpuWait(h)
 }
 
 // login charges a new connection to the CPU of h, and returns how long it waits for that.
@@ -42,7 +51,7 @@ func (w *World) login(h int) time.Duration {
 	}
 	m.loginsUntil = max(m.loginsUntil, w.now) + cost
 	m.logins++
-	return w.cpuWait(h) + w.cpuWait(h)
+	return w.cpuWait(h) + w.cpuWait(h) + m.run(w.now, fullLoginCost)
 }
 
 // injectStarvation starves h, or all hosts.

@@ -95,6 +95,9 @@ func (w *World) staysCalm(h int, id uint64) bool {
 	if id != p.restID {
 		return false
 	}
+	if x.machine.budget.Overloaded() {
+		return w.now < p.restUntil
+	}
 	if ha.Alarming(a.observed.Primary, w.now-x.contactAt, w.now-a.healthyAt) {
 		p.pace = ha.Suspicious
 		return false

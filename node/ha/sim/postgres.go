@@ -168,7 +168,7 @@ func (w *World) launch(h int, detached bool) {
 		}
 		p.replayed = max(1, p.replayed-back)
 	}
-	w.wakeStartup(h, w.localDelay())
+	w.wakeStartup(h, w.localDelay()+w.hosts[h].machine.run(w.now, startCost))
 }
 
 // exitPostgres ends all PostgreSQL processes on h. With powerLost, unflushed WAL may be lost and peers are

@@ -60,6 +60,8 @@ const startTime = 100 * time.Second // nonzero so that a zero time can mean "nev
 // World is the complete state of a simulation. It is not safe for concurrent use, but separate worlds can run
 // in parallel.
 type World struct {
+	name string // orders the starts of a fleet
+
 	Options
 	now      time.Duration
 	rng      rand.PCG
