@@ -55,6 +55,10 @@ func (a *agent) publish(v ha.InstanceView, observed Observation, queued string) 
 	if changed {
 		a.announcedAt = now
 	}
+	if observed.HasStartedSince(&a.observed) {
+		a.healthyAt = now
+		a.starvedFor = 0
+	}
 	a.report = report
 	a.publishedAt = now
 	a.observed = observed

@@ -116,8 +116,13 @@ func (c *controller) dueClusters(state State) map[string]bool {
 	if now := c.node.Clock(); len(q.backlog) == 0 && now < q.nextPassAt {
 		c.nextRound = min(c.nextRound, q.nextPassAt-now)
 	} else if len(q.backlog) == 0 { // a pass takes a single round except in a mass failure
-		q.backlog = c.activeClusters(state)
-		q.nextPassAt = now + min(time.Duration(len(q.backlog)/passGroup)*passSpacing, ha.TickInterval)
+		var allUp bool
+		q.backlog, allUp = c.activeClusters(state)
+		spacing := min(time.Duration(len(q.backlog)/passGroup)*passSpacing, ha.TickInterval)
+		if allUp { // no timeout is about to begin a failover
+			spacing = c.node.Budget.Stretch(spacing)
+		}
+		q.nextPassAt = now + spacing
 	}
 	batch := min(len(q.backlog), roundBudget)
 	for _, name := range q.backlog[:batch] {
@@ -146,19 +151,22 @@ func (q *workQueue) sweep(due map[string]bool, now time.Duration) {
 	}
 }
 
-// activeClusters returns the clusters that have work in progress or an instance on a host that is not up.
-func (c *controller) activeClusters(state State) []string {
-	names := slices.Collect(maps.Keys(c.queue.active))
+// activeClusters returns the clusters that have work in progress or an instance on a host that is not up, and whether
+// all hosts are up.
+func (c *controller) activeClusters(state State) (names []string, allUp bool) {
+	names = slices.Collect(maps.Keys(c.queue.active))
+	allUp = true
 	for host, status := range c.node.Observer.Hosts() {
 		if status.State == model.HostUp {
 			continue
 		}
+		allUp = false
 		for i := range state.InstancesOf(host) {
 			names = append(names, i.Cluster)
 		}
 	}
 	slices.Sort(names)
-	return slices.Compact(names)
+	return slices.Compact(names), allUp
 }
 
 // refreshClusters rebuilds the list of clusters if one may have been created, changed or purged.

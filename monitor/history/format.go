@@ -162,13 +162,19 @@ func encodeSealed(records []Record) []byte {
 		previous = r
 	}
 
-	// The encoder takes megabytes and is rarely needed, so it is not kept. Only invalid options make it fail.
-	encoder, _ := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(1<<20),
-		zstd.WithEncoderLevel(zstd.SpeedBetterCompression))
+	encoder, _ := encoders.Get().(*zstd.Encoder)
+	defer encoders.Put(encoder)
 	b := encoder.EncodeAll(heads, []byte(magic+"\x00\x00\x00\x00"))
 	binary.LittleEndian.PutUint32(b[4:], uint32(len(b)-prefixSize))
 	return encoder.EncodeAll(details, b)
 }
+
+// encoders serve the streams that are sealed together. One takes megabytes and is rarely needed, so it is not kept.
+var encoders = sync.Pool{New: func() any {
+	encoder, _ := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(1<<20),
+		zstd.WithEncoderLevel(zstd.SpeedBetterCompression)) // only invalid options make it fail
+	return encoder
+}}
 
 var decompressor = sync.OnceValue(func() *zstd.Decoder {
 	d, _ := zstd.NewReader(nil, zstd.WithDecoderMaxMemory(maxDecodedSize)) // only invalid options make it fail

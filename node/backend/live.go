@@ -1,6 +1,7 @@
 package backend
 
 import (
+	"slices"
 	"cmp"
 	"context"
 	"log/slog"
@@ -149,7 +150,8 @@ func (l *Live) queryServers(cluster string) liveResponse {
 func (l *Live) observed(cluster string) []api.LiveStatus {
 	state := l.Store.State()
 	leadership, _ := state.Leadership(cluster)
-	var reports []node.InstanceReport
+	const usualInstances = 3 // a report takes kilobytes, and every status of every cluster comes here
+	reports := make([]node.InstanceReport, 0, usualInstances)
 	var primaryLSN, workingLSN model.LSN
 	var senders []ha.WALSender
 	following := leadership.Phase == model.Following
@@ -168,7 +170,7 @@ func (l *Live) observed(cluster string) []api.LiveStatus {
 		}
 	}
 
-	var all []api.LiveStatus
+	all := slices.Grow([]api.LiveStatus(nil), len(reports))
 	c, _ := state.Cluster(cluster)
 	for _, r := range reports {
 		live := liveStatus(r, primaryLSN-sentSinceReport(&r.Report, senders, primaryLSN))

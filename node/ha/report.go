@@ -69,6 +69,12 @@ type Observation struct {
 	Details         model.InstanceDetails
 }
 
+// HasStartedSince reports whether PostgreSQL answers for the first time since it was started. That stands in for the
+// health checks that were not due meanwhile, whose absence would cause probes.
+func (o *Observation) HasStartedSince(previous *Observation) bool {
+	return o.State == Running && (previous.State == Down || previous.State == Starting && !previous.Unresponsive)
+}
+
 // Activity is what an agent knows from running steps, as opposed to observing the instance.
 type Activity struct {
 	Step            *Step  // the step in progress, or nil

@@ -28,7 +28,7 @@ func decideSteady(v View) Decision {
 			}
 		}
 		return startComparison(v, primary)
-	case failed && primary != nil && v.mayBeBooting(primary):
+	case primary != nil && v.mayBeBooting(primary):
 		return Decision{Waiting: describeAwaited(primary)}
 	case failed:
 		d := startFailover(v, primary, reason)

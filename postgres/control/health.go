@@ -163,7 +163,8 @@ func (i *Instance) probeReplication(ctx context.Context) error {
 
 // localConfig is parsed once, because pgx searches the user's files on every parse.
 var localConfig = sync.OnceValues(func() (*pgx.ConnConfig, error) {
-	return pgx.ParseConfig("sslmode=disable passfile=/dev/null")
+	// pgx allocates its caches in advance, and pgctl prepares only a few statements in a session.
+	return pgx.ParseConfig("sslmode=disable passfile=/dev/null statement_cache_capacity=32 description_cache_capacity=32")
 })
 
 // dial connects to the local socket as the agent. If SQL has locked config.AgentRole out, it uses config.RescueRole:

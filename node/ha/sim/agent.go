@@ -276,6 +276,9 @@ func (w *World) publish(h int, v ha.InstanceView, observed ha.Observation, queue
 	if report.Progress != a.report.Progress {
 		a.progressAt = w.now
 	}
+	if observed.HasStartedSince(&a.observed) {
+		a.healthyAt, a.starvedFor = w.now, 0
+	}
 	a.report, a.observed, a.ackedAt = report, observed, w.now-a.ackLag
 	if changed {
 		w.onHeartbeat(h, false)
