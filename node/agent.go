@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -41,6 +42,7 @@ type agent struct {
 	background  sync.WaitGroup
 	liveness    liveness
 	reconciling chan struct{}   // semaphore, held while Reconcile runs
+	phase       time.Duration   // see untilOwn
 	encoder     reportEncoder   // owned by Node.sendHeartbeat
 	requests    chan chan error // holds a request for an immediate Reconcile, which receives the result
 
@@ -214,6 +216,7 @@ func (n *Node) ensureAgent(ctx context.Context, i model.Instance, state State) {
 		ctx:         running,
 		reconciling: make(chan struct{}, 1),
 		requests:    make(chan chan error, 1),
+		phase:       rand.N(ha.StoppedInterval).Truncate(ha.HeartbeatInterval),
 		healthyAt:   n.Clock(),
 		failsafe:    newFailsafeState(n.Clock()),
 	}

@@ -57,18 +57,24 @@ func (a *agent) awaitIteration(ctx context.Context, delay time.Duration) bool {
 	case a.pace == ha.Calm: // only this goroutine writes it
 		return a.awaitSign(ctx)
 	case a.pace == ha.Stopped:
-		delay = a.node.untilNext(ha.StoppedInterval)
+		delay = a.untilOwn(ha.StoppedInterval)
 	case a.expectsWakeup():
 		delay = max(delay, ha.HeartbeatInterval)
 	case delay >= ha.TickInterval:
-		delay = a.node.untilNext(delay)
+		delay = a.untilOwn(delay)
 	}
 	return sleep(ctx, delay, a.wake)
 }
 
+// untilOwn is like Node.untilNext, but the periods of each agent begin with another heartbeat. The goroutines of Raft
+// would otherwise wait behind the observations of all instances.
+func (a *agent) untilOwn(period time.Duration) time.Duration {
+	return period - (a.node.Clock()+a.phase)%period
+}
+
 // awaitSign waits for up to ha.CalmInterval, and looks for a reason to observe sooner with every heartbeat.
 func (a *agent) awaitSign(ctx context.Context) bool {
-	due := a.node.Clock() + a.node.untilNext(ha.CalmInterval)
+	due := a.node.Clock() + a.untilOwn(ha.CalmInterval)
 	timer := time.NewTimer(a.node.untilNext(ha.HeartbeatInterval))
 	defer timer.Stop()
 

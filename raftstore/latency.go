@@ -104,7 +104,7 @@ func (s *Store) HeartbeatTimeout() time.Duration {
 
 // timeoutDelays is the heartbeat timeout in scheduling delays, which are means: the longest wait of the goroutines that
 // send and receive a heartbeat is hundreds of times as long.
-const timeoutDelays = 1000
+const timeoutDelays = 500
 
 // SetSchedulingDelay makes Raft's timeouts follow the mean time for which the threads of this process wait for a CPU,
 // up to 3 s. An election would only add to the load. Zero restores the timeouts.

@@ -297,8 +297,8 @@ func (s *Store) trackLeadership() {
 
 // adjustTimeouts sets Raft's timeouts for the server's role. Raft derives a leader's heartbeat interval from
 // HeartbeatTimeout, so doubling it on the leader halves the idle wakeups. At least two heartbeats still fit
-// into the followers' timeout and the leader lease. The lease does not grow with latency, so a leader with
-// distant followers uses the configured value instead.
+// into the followers' timeout and the leader lease. The lease cannot be changed, so a leader with distant
+// followers or an overloaded host uses the configured value instead.
 func (s *Store) adjustTimeouts(isLeader bool) {
 	config := s.raft.ReloadableConfig()
 	follower := s.followerTimeouts()
@@ -306,7 +306,7 @@ func (s *Store) adjustTimeouts(isLeader bool) {
 	config.ElectionTimeout = follower.election
 	if isLeader {
 		config.HeartbeatTimeout = 2 * s.timeouts.heartbeat
-		if follower.heartbeat > s.timeouts.heartbeat {
+		if follower.heartbeat > s.timeouts.heartbeat || s.schedulingDelay.Load() > 0 {
 			config.HeartbeatTimeout = s.timeouts.heartbeat
 		}
 		config.ElectionTimeout = max(config.HeartbeatTimeout, follower.election)

@@ -3,7 +3,6 @@ package scenario_test
 import (
 	"context"
 	"fmt"
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -33,10 +32,7 @@ const plainUnitScript = `set -e; cd /; export PGPORT=%d PGDATA=/var/lib/pgctl/%s
 
 // TestBusyPlainHosts measures what TestBusyHosts compares with: the same clusters and clients without pgctl.
 func TestBusyPlainHosts(t *testing.T) {
-	if os.Getenv("PGCTL_LAB") != "busy" {
-		t.Skip("a benchmark; run make bench NAME=busy")
-	}
-	requireLab(t)
+	requireBusyLab(t)
 	o := &overload{T: t}
 	o.lab, _ = startLab(t, hosts.Config{Name: labName("pgctl-plain"), Sites: []int{1, 1, 1}, Bare: true, CPUWeights: true})
 
@@ -62,6 +58,7 @@ func TestBusyPlainHosts(t *testing.T) {
 		o.must(harness.Sleep(t.Context(), 15*time.Second))
 		o.startHosts(host)
 	})
+	o.logMemory()
 	disturb("power cut", o.cutPower)
 
 	for cluster, w := range writers {

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/internal/writer"
 	"github.com/pgctl/pgctl/lab/harness"
 	"github.com/pgctl/pgctl/lab/hosts"
@@ -31,12 +32,11 @@ type busyHosts struct {
 // themselves, with every row. It runs with PGCTL_LAB=busy, on PGCTL_LAB_CLUSTERS clusters (default 100). After a run
 // with PGCTL_LAB_KEEP, the next one installs its build in the same lab and creates only the clusters that it lacks.
 func TestBusyHosts(t *testing.T) {
-	if os.Getenv("PGCTL_LAB") != "busy" {
-		t.Skip("saturates the machine for half an hour; run make bench NAME=busy")
-	}
-	b := newBusyHosts(t, clusterCount(t, 100))
-
+	b := newBusyHosts(t, "pgctl-busy")
+	b.ensureClusters(clusterNames(clusterCount(t, 100)))
 	b.disturb("clients connect", b.connectClients)
+	b.logMemory()
+
 	for _, d := range []struct {
 		name string
 		act  func()
@@ -52,12 +52,16 @@ func TestBusyHosts(t *testing.T) {
 			b.disturb(d.name, d.act)
 		})
 	}
+	b.verifyAll()
+}
 
+// verifyAll stops the clients, and checks their rows.
+func (b *busyHosts) verifyAll() {
 	rows := 0
 	for cluster, w := range b.writers {
 		rows += b.verify(cluster, w).Acknowledged
 	}
-	t.Logf("checked %d acknowledged rows", rows)
+	b.Logf("checked %d acknowledged rows", rows)
 }
 
 // clusterCount returns PGCTL_LAB_CLUSTERS, or fallback if that is not set.
@@ -69,9 +73,16 @@ func clusterCount(t *testing.T, fallback int) int {
 	return count
 }
 
-func newBusyHosts(t *testing.T, count int) *busyHosts {
+func requireBusyLab(t *testing.T) {
+	if os.Getenv("PGCTL_LAB") != "busy" {
+		t.Skip("saturates the machine for many minutes; run make bench NAME=busy")
+	}
 	requireLab(t)
-	config := hosts.Config{Name: labName("pgctl-busy"), Sites: []int{1, 1, 1}, CPUWeights: true}
+}
+
+func newBusyHosts(t *testing.T, name string) *busyHosts {
+	requireBusyLab(t)
+	config := hosts.Config{Name: labName(name), Sites: []int{1, 1, 1}, CPUWeights: true}
 	programs := buildLabPrograms(t)
 	removeLabAtEnd(t, config.Name)
 	lab, err := programs.resume(t.Context(), config, t.Logf)
@@ -79,18 +90,23 @@ func newBusyHosts(t *testing.T, count int) *busyHosts {
 		t.Fatal(err)
 	}
 
-	b := &busyHosts{overload: attachOverload(t, lab, programs.pgctl), names: clusterNames(count)}
+	b := &busyHosts{overload: attachOverload(t, lab, programs.pgctl)}
 	root, err := lab.RootCA()
 	b.must(err)
 	_, err = fleet.EnableCertificateRenewal(t.Context(), b.api, root)
 	b.must(err)
 	b.disturb("boot", func() {})
+	return b
+}
+
+// ensureClusters creates those of the clusters that do not exist, with one command.
+func (b *busyHosts) ensureClusters(names []string) {
+	b.names = names
 	existing := b.awaitHealthy()
 	missing := slices.DeleteFunc(slices.Clone(b.names), func(name string) bool { return existing[name].Name != "" })
 	if len(missing) > 0 {
 		b.disturb(fmt.Sprint("one apply of ", len(missing)), func() { b.apply(missing) })
 	}
-	return b
 }
 
 // disturb runs act, waits until all clusters are healthy and their clients commit, and logs what that has cost.
@@ -171,6 +187,26 @@ func (b *busyHosts) loseHost() {
 
 	b.must(harness.Sleep(b.Context(), 15*time.Second))
 	b.startHosts(host)
+
+	var longest time.Duration
+	b.poll("all clusters to be healthy", func(ctx context.Context) error {
+		for _, w := range b.writers {
+			longest = max(longest, w.Report().SinceLast)
+		}
+		return b.allSettled(ctx)
+	})
+	b.Logf("since the return, no client was seen to wait longer than %s", longest.Round(100*time.Millisecond))
+}
+
+// allSettled returns an error unless all clusters are healthy.
+func (b *busyHosts) allSettled(ctx context.Context) error {
+	all, err := b.api.Statuses(ctx, client.ReadOptions{Consistent: true})
+	for _, c := range all.Clusters {
+		if c.NoHeartbeats || !c.Settled() {
+			return fmt.Errorf("%s: %s", c.Name, c.Summary)
+		}
+	}
+	return err
 }
 
 // cutPower switches all hosts off at once, and on again.
@@ -201,6 +237,7 @@ func (b *busyHosts) competeForCPU() {
 		b.awaitHealthy()
 	})
 	b.Logf("pgctl's logins per second: %.1f when calm, and %.1f from the overload until all are healthy", calm, busy)
+	b.measuredFrom = b.readCPU()
 }
 
 // loginsScript prints the number of sessions in database postgres, which only pgctl uses, of all instances of a host.

@@ -299,8 +299,7 @@ func (o *overload) measureThroughput() string {
 // without an election. It then saturates the CPUs, stalls the disk of one host, and logs how soon that is noticed.
 func (o *overload) holdHundred() {
 	const holdTime = time.Minute
-	count, err := strconv.Atoi(cmp.Or(os.Getenv("PGCTL_LAB_CLUSTERS"), "100"))
-	o.must(err)
+	count := clusterCount(o.T, 100)
 	began := time.Now()
 	o.apply(clusterNames(count))
 	o.awaitHealthy()

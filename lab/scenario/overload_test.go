@@ -1,7 +1,6 @@
 package scenario_test
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -46,8 +45,8 @@ func TestOverload(t *testing.T) {
 		requireFullLab(t)
 	}
 	requireLab(t)
-	count, err := strconv.Atoi(cmp.Or(os.Getenv("PGCTL_LAB_CLUSTERS"), "30"))
-	if err != nil || count < 6 || count%3 != 0 {
+	count := clusterCount(t, 30)
+	if count < 6 || count%3 != 0 {
 		t.Fatal("PGCTL_LAB_CLUSTERS must be a multiple of 3, and at least 6")
 	}
 	o := newOverload(t)

@@ -160,13 +160,7 @@ func hasCandidate(v *View, primary *Member) bool {
 // probers returns the members that should probe the primary now. A probe is a login and a write, so a primary that is
 // known to be short of CPU time is spared for as long as no result could lead to an election.
 func probers(v View, primary *Member) (ask []model.Incarnation) {
-	r, state := &primary.Report, primary.HostStatus.State
-	due := state == model.HostStopped || state == model.HostUp && primary.Age > ContactTimeout ||
-		primary.Age > ConfirmedHangTimeout
-	if primary.inContact() {
-		due = r.wasUp() && (r.HealthCheckAge-r.StarvedFor > ConfirmedHangTimeout-CheckInterval ||
-			r.HealthCheckAge > StarvedTimeout)
-	}
+	due := needsProbe(primary)
 	for i := range v.Members {
 		m := &v.Members[i]
 		p := m.Report.Probe
@@ -176,6 +170,26 @@ func probers(v View, primary *Member) (ask []model.Incarnation) {
 		}
 	}
 	return ask
+}
+
+// needsProbe reports whether the primary is suspected. On an overloaded host, late reports and slow logins are normal, so
+// probes begin only in time for the longer timeouts.
+func needsProbe(primary *Member) bool {
+	r, state := &primary.Report, primary.HostStatus.State
+	failingFor := r.HealthCheckAge - r.StarvedFor
+	switch {
+	case state == model.HostStopped:
+		return true
+	case !primary.inContact() && r.Overloaded:
+		return primary.Age > HangTimeout/2
+	case !primary.inContact():
+		return state == model.HostUp && primary.Age > ContactTimeout || primary.Age > ConfirmedHangTimeout
+	case !r.wasUp():
+		return false
+	case r.Overloaded && primary.diskFault().State == "":
+		return failingFor > HangTimeout-CheckInterval || min(r.HealthCheckAge, primary.IdleFor) > StarvedTimeout
+	}
+	return failingFor > ConfirmedHangTimeout-CheckInterval || r.HealthCheckAge > StarvedTimeout
 }
 
 // recentProbes returns the members' recent probes of the primary in this epoch. A probe without a result is left out

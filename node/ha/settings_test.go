@@ -92,6 +92,7 @@ func memberSettings(m *ha.Member, primary model.Incarnation, epoch model.Epoch) 
 		"silence":     wait(&m.HostStatus.Silence),
 		"checkers":    func(v string) { m.HostStatus.Checkers = hostNames(v) },
 		"failingover": boolean(&m.HostStatus.FailingOver),
+		"overloaded":  boolean(&r.Overloaded),
 		"starved":     wait(&r.StarvedFor),
 		"streaming":   wait(&m.StreamingFor),
 		"stalled":     wait(&m.StalledFor),

@@ -192,7 +192,7 @@ func (v *Installation) overloadNotes() (notes []string) {
 	for n := range v.Hosts {
 		if host := &v.Hosts[n]; host.Status.Overloaded {
 			notes = append(notes, "host "+host.Name+" is overloaded: its processes wait for a CPU, "+
-				"so pgctl waits longer for answers and postpones routine work; see pgctl explain guides/capacity")
+				"so pgctl waits longer for answers and postpones routine work; see pgctl explain guides/overload")
 		}
 	}
 	return notes

@@ -110,6 +110,7 @@ func (f *fleet) expectCalm(t *testing.T, calm work) {
 }
 
 func TestPowerCutOfManyClusters(t *testing.T) {
+	t.Parallel()
 	f := newBusyFleet(t, 1, true)
 	calm := f.workOfAMinute(t)
 
@@ -134,6 +135,7 @@ func TestPowerCutOfManyClusters(t *testing.T) {
 }
 
 func TestHostOfManyClustersReturns(t *testing.T) {
+	t.Parallel()
 	f := newBusyFleet(t, 2, true)
 	calm := f.workOfAMinute(t)
 	if serving := f.cutPower(t, 0); len(serving) > 1 {
@@ -150,6 +152,7 @@ func TestHostOfManyClustersReturns(t *testing.T) {
 }
 
 func TestSlowHostsGetNoMoreWork(t *testing.T) {
+	t.Parallel()
 	f := newBusyFleet(t, 3, true)
 	calm := f.workOfAMinute(t)
 
@@ -169,6 +172,7 @@ func TestSlowHostsGetNoMoreWork(t *testing.T) {
 }
 
 func TestPrimaryOnAnOverloadedHostIsReplaced(t *testing.T) {
+	t.Parallel()
 	for name, fault := range map[string]func(*World){
 		"crash":        func(w *World) { w.exitPostgres(0, false, false); w.wake(0, 0) },
 		"power loss":   func(w *World) { w.powerOff(0) },
