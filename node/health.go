@@ -24,7 +24,7 @@ var (
 func (a *agent) runHealthChecks(ctx context.Context) {
 	due := a.node.Clock() + rand.N(ha.LoginInterval) // spreads the instances of a host
 	var loggedInAt time.Duration
-	for sleep(ctx, a.node.untilNext(ha.CheckInterval), nil) {
+	for sleep(ctx, a.untilOwn(ha.CheckInterval), nil) {
 		l, _ := a.node.Store.State().Leadership(a.self.Cluster)
 		a.mu.Lock()
 		delay := ha.CheckDelay(a.checkedAt, a.node.Clock())
