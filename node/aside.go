@@ -9,14 +9,14 @@ import (
 	"github.com/pgctl/pgctl/node/rollout"
 )
 
-// A standby that commits cannot do without leaves the sync rule before it restarts, so that no commit waits for it. To
-// the protocol it is ha.Member.Leaving for that time. Only the Raft leader's memory says so: under a new leader it
-// joins the rule again, and steps aside anew.
+// A standby leaves the sync rule before it restarts, so that neither a commit nor an election waits for it, and its
+// absence is not taken for a failure. To the protocol it is ha.Member.Leaving for that time. Only the Raft leader's
+// memory says so: under a new leader it joins the rule again, and steps aside anew.
 
 const (
-	// asideTime is how long a standby stays out of the rule after the last round in which it had yet to restart.
+	// asideTime is how long a standby stays out of the rule while its restart is held up.
 	asideTime = time.Second
-	// rejoinPatience is how long a rolling restart then waits for it to be synchronous again.
+	// rejoinPatience is how long a rolling restart waits for a restarted standby to be synchronous again.
 	rejoinPatience = 20 * time.Second
 )
 
@@ -25,28 +25,33 @@ type aside struct {
 	incarnation model.Incarnation
 	restart     uint64        // its model.Instance.Restart at that time
 	until       time.Duration // node clock
+	// returning is set by followAside, and not by the clock: on a busy leader, two evaluations can be far apart.
+	returning bool
 }
 
 // isAboutToStop reports whether pgctl is about to stop a standby, for a restart or for a reboot of its host.
 func (c *controller) isAboutToStop(i *model.Instance, host *model.Host, l *model.Leadership) bool {
 	a := c.asides[i.Cluster]
-	restarts := a.incarnation == i.Incarnation && c.node.Clock() < a.until
+	restarts := a.incarnation == i.Incarnation && !a.returning
 	return (c.node.isAboutToReboot(host) || restarts) && i.Incarnation != l.Primary
 }
 
 // stepAside reports whether the next step of a rolling restart must wait until its standby has left the sync rule.
 func (c *controller) stepAside(plan restartPlan, instances []model.Instance, v ha.View, next rollout.Step) bool {
 	at := slices.IndexFunc(instances, func(i model.Instance) bool { return i.Name == next.Instance })
-	if next.Kind != rollout.Restart || plan.members[at].Primary || v.Spec.Strict {
+	if next.Kind != rollout.Restart || plan.members[at].Primary {
+		return false
+	}
+	if v.Spec.Strict && plan.members[at].Indispensable { // the rule may not be lowered
 		return false
 	}
 
 	i := instances[at]
-	isNeeded := plan.members[at].Indispensable
-	if isNeeded || c.asides[i.Cluster].incarnation == i.Incarnation {
+	inRule := v.Leadership.Rule.HasStandby(i.Incarnation)
+	if inRule || c.asides[i.Cluster].incarnation == i.Incarnation {
 		c.asides[i.Cluster] = aside{incarnation: i.Incarnation, restart: i.Restart, until: c.node.Clock() + asideTime}
 	}
-	return isNeeded
+	return inRule
 }
 
 // followAside keeps a standby out of the sync rule until it has restarted. In plan, it then counts as restarting until
@@ -67,9 +72,13 @@ func (c *controller) followAside(plan restartPlan, instances []model.Instance, v
 		a.until = now + asideTime
 		c.asides[l.Cluster] = a
 	case instances[at].Restart == a.restart:
+		a.returning = now >= a.until
+		c.asides[l.Cluster] = a
 	case l.Rule.HasStandby(a.incarnation):
 		delete(c.asides, l.Cluster)
 	default:
+		a.returning = true
+		c.asides[l.Cluster] = a
 		plan.members[at].Restarting = true
 	}
 }

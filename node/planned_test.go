@@ -28,6 +28,9 @@ func newWindowFixture(t *testing.T) *windowFixture {
 	return f
 }
 
+// steps is a number of rounds in which a rolling restart gets as far as it can.
+const steps = 100
+
 // run evaluates the cluster several times, and completes the restarts that the controller orders.
 func (f *windowFixture) run(rounds int) {
 	for range rounds {
@@ -37,6 +40,9 @@ func (f *windowFixture) run(rounds int) {
 				r = ha.Report{Primary: true, Open: true, RestartInPlace: true, Senders: []ha.WALSender{
 					{Incarnation: "bbbbbbbb", Epoch: 1, Streaming: true}, {Incarnation: "cccccccc", Epoch: 1, Streaming: true},
 				}}
+				if next := f.store.state.leadership.NextRule; next != nil {
+					r.Confirmed = &ha.Confirmation{Epoch: 1, Version: next.Version}
+				}
 			}
 			if !f.stuck && i.Restart > 0 {
 				r.Restarted = i.Restart
@@ -63,16 +69,16 @@ func (f *windowFixture) want(when string, restarts uint64, running bool) model.R
 
 func TestRestartOutlastsWindowAndRaftLeader(t *testing.T) {
 	f := newWindowFixture(t)
-	f.run(5)
+	f.run(steps)
 	f.want("before the window", 0, false)
 	f.wall = f.wall.Add(time.Minute)
 	f.stuck = true
-	f.run(5)
+	f.run(steps)
 	f.want("in the window", 1, true)
 	f.wall = f.wall.Add(2 * time.Hour)
 	f.stuck = false
 	f.c = newController(f.node)
-	f.run(10)
+	f.run(steps)
 	if r := f.want("after the window", 3, false); r.Revision != 0 {
 		t.Errorf("the rollout remains: %+v", r)
 	}
@@ -82,7 +88,7 @@ func TestStalledRestartFreesWorkerAndWaitsForNextWindow(t *testing.T) {
 	f := newWindowFixture(t)
 	f.wall = f.wall.Add(time.Hour)
 	f.stuck = true
-	f.run(5)
+	f.run(steps)
 	f.wall = f.wall.Add(16 * time.Minute)
 	f.elapsed = 16 * time.Minute
 	f.run(2)
@@ -90,10 +96,10 @@ func TestStalledRestartFreesWorkerAndWaitsForNextWindow(t *testing.T) {
 		t.Errorf("failure: %q", r.Failure)
 	}
 	f.stuck = false
-	f.run(5)
+	f.run(steps)
 	f.want("recovered outside the window", 1, false)
 	f.wall = f.wall.Add(23 * time.Hour)
-	f.run(10)
+	f.run(steps)
 	if r := f.want("in the next window", 3, false); r.Failure != "" {
 		t.Errorf("the failure remains: %q", r.Failure)
 	}
@@ -105,22 +111,22 @@ func TestWaiverEndsWithTheRestart(t *testing.T) {
 	if err := f.node.RequestMaintenance(t.Context(), MaintenanceRequest{Cluster: "shop", Action: "start"}); err != nil {
 		t.Fatal(err)
 	}
-	f.run(5)
+	f.run(steps)
 	f.want("without a worker", 0, false)
 	f.store.state.maintenance.Workers = 2
-	f.run(10)
+	f.run(steps)
 	f.want("with a worker", 3, false)
 	request := MaintenanceRequest{Cluster: "shop", Action: "restart"}
 	if err := f.node.RequestMaintenance(t.Context(), request); err != nil {
 		t.Fatal(err)
 	}
-	f.run(5)
+	f.run(steps)
 	f.want("a later request", 3, false)
 	f.store.state.maintenance.Workers, request.Now = 1, true // an operator's request needs no worker
 	if err := f.node.RequestMaintenance(t.Context(), request); err != nil {
 		t.Fatal(err)
 	}
-	f.run(10)
+	f.run(steps)
 	f.want("with --now", 6, false)
 }
 
@@ -159,9 +165,9 @@ func TestRestoreFreesWorker(t *testing.T) {
 	f := newWindowFixture(t)
 	f.wall = f.wall.Add(time.Minute)
 	f.stuck = true
-	f.run(5)
+	f.run(steps)
 	f.want("in the window", 1, true)
 	f.store.state.cluster.Status.Restore = &model.PendingRestore{Stopping: true}
-	f.run(5)
+	f.run(steps)
 	f.want("stopped for a restore", 1, false)
 }

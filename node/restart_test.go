@@ -55,14 +55,14 @@ func TestPrimaryRestartPrefersSwitchover(t *testing.T) {
 func TestRestartSparesOnlySynchronousStandby(t *testing.T) {
 	both := []model.Incarnation{"bbbbbbbb", "cccccccc"}
 	for _, c := range []struct {
-		name      string
-		rule      []model.Incarnation
-		tags      model.Tags // of shop-2
-		restarted bool
+		name   string
+		rule   []model.Incarnation
+		tags   model.Tags // of shop-2
+		leaves bool       // shop-1, in order to restart
 	}{
 		{"another is joining", both[:1], model.Tags{}, false},
 		{"another has joined", both, model.Tags{}, true},
-		{"no other will join, so it must leave the rule first", both[:1], model.Tags{NoSync: true}, false},
+		{"no other will join", both[:1], model.Tags{NoSync: true}, true},
 	} {
 		i := newFixture(t)
 		i.store.state.leadership.Rule.Standbys = c.rule
@@ -71,14 +71,15 @@ func TestRestartSparesOnlySynchronousStandby(t *testing.T) {
 			{Incarnation: both[0], Epoch: 1, Streaming: true}, {Incarnation: both[1], Epoch: 1, Streaming: true},
 		}
 		pending := []string{"shared_buffers"}
-		for range 2 {
+		for range 3 {
 			i.heartbeat(0, ha.Report{Primary: true, Open: true, Senders: senders, PendingRestart: pending})
 			i.heartbeat(1, ha.Report{Upstream: both[0].MemberName(1), PendingRestart: pending})
 			i.heartbeat(2, ha.Report{Upstream: both[1].MemberName(1)})
 			i.round()
 		}
-		if restarted := i.store.state.instances[1].Restart > 0; restarted != c.restarted {
-			t.Errorf("%s: restarted = %v, want %v", c.name, restarted, c.restarted)
+		next := i.store.state.leadership.NextRule
+		if leaves := next != nil && !next.HasStandby(both[0]); leaves != c.leaves || i.store.state.instances[1].Restart > 0 {
+			t.Errorf("%s: the next rule is %+v, and the standby %+v", c.name, next, i.store.state.instances[1])
 		}
 		if i.store.state.leadership.Switchover != nil || i.node.requestOf("shop") != nil {
 			t.Errorf("%s: a switchover began before the standby restarted", c.name)
