@@ -14,8 +14,8 @@ import (
 	"github.com/pgctl/pgctl/system/process"
 )
 
-// StopUnassigned stops instances that were moved or removed while this host was unreachable, and that
-// therefore have no agent. It keeps their data and runs until ctx is done.
+// StopUnassigned stops instances that were moved or removed while they were starting or this host was unreachable, and
+// that therefore have no agent. It keeps their data and runs until ctx is done.
 func (j *Janitor) StopUnassigned(ctx context.Context) {
 	reported := map[string]string{} // last reported problem, by directory
 	for ctx.Err() == nil {
@@ -129,7 +129,13 @@ func (j *Janitor) stopIncarnation(ctx context.Context, dir string, local ha.Loca
 		return
 	}
 
-	j.eventf(model.SeverityWarning, model.EventInstanceStopped, local,
+	// A planned removal can overtake the start of a standby, which reports itself as down until it runs. That happens to
+	// a former primary that leaves its host.
+	severity := model.SeverityWarning
+	if hasStandbySignal(pg) {
+		severity = model.SeverityInfo
+	}
+	j.eventf(severity, model.EventInstanceStopped, local,
 		"stopped %s (incarnation %s), which is no longer assigned to this host; its data is kept in %s",
 		local.Instance, local.Incarnation, dir)
 }

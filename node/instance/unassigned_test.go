@@ -35,3 +35,21 @@ func TestRunningIncarnationSurvivesStoreRestore(t *testing.T) {
 		t.Error("superseded incarnation is still running")
 	}
 }
+
+// A drain can unassign a former primary while it starts as a standby.
+func TestStopOfUnassignedStandbyIsNoWarning(t *testing.T) {
+	for name, want := range map[string]model.Severity{"standby": model.SeverityInfo, "primary": model.SeverityWarning} {
+		t.Run(name, func(t *testing.T) {
+			b := newFixture(t)
+			s := b.start(name == "standby")
+			var got model.Event
+			j := Janitor{Deps: b.deps}
+			j.Deps.RecordEvent = func(e model.Event) { got = e }
+
+			j.stopIncarnation(b.ctx, s.pg.Dir(), s.state.snapshot().local)
+			if isRunning(s.pg.Dir()) || got.Kind != model.EventInstanceStopped || got.Severity != want {
+				t.Errorf("running: %v; event: %+v", isRunning(s.pg.Dir()), got)
+			}
+		})
+	}
+}
