@@ -58,15 +58,50 @@ func (p *RestartCauses) Changes(c *Cluster) (changes []string) {
 	return changes
 }
 
-// RestartWait is Wait for the restart of c. A restart that an operator requested for this cluster waits only for the
-// window.
+// RestartWait is Wait for the restart of c, which also needs its turn on each of its hosts. A restart that an operator
+// requested for this cluster waits only for the window.
 func (m Maintenance) RestartWait(c *Cluster, causes RestartCauses, now time.Time) *Wait {
 	if causes.Requested {
 		return m.SwitchoverWait(c, now)
 	}
 	r := m.Rollout(c.Name, WorkRestart)
 	r.Changes = causes.Changes(c)
-	return m.Wait(c, r, now)
+	if w := m.Wait(c, r, now); w != nil || r.Running {
+		return w
+	}
+	return m.hostWait(c.Name, now)
+}
+
+const (
+	// millicoresPerRestart leaves a core to the switchover of a cluster, and one to the instance that starts meanwhile.
+	millicoresPerRestart = 2000
+	// restartTurn is how long a rolling restart counts on its hosts. A longer one waits for something else than a CPU.
+	restartTurn = 2 * time.Minute
+)
+
+// hostWait returns a Wait if a host of a cluster has as many rolling restarts as its cores allow. More would prolong
+// each other's switchovers. A host that does not report its cores has no limit.
+func (m Maintenance) hostWait(cluster string, now time.Time) *Wait {
+	if m.HostsOf == nil {
+		return nil
+	}
+
+	restarts := map[string]int64{} // by host
+	for _, r := range m.Rollouts {
+		if r.Work != WorkRestart || !r.Running || r.Failure != "" || now.Sub(r.Started).Abs() >= restartTurn {
+			continue
+		}
+		for _, h := range m.HostsOf(r.Cluster) {
+			restarts[h.Name]++
+		}
+	}
+
+	for _, h := range m.HostsOf(cluster) {
+		if h.Capacity != nil && restarts[h.Name] >= max(h.Capacity.CPU/millicoresPerRestart, 1) {
+			return &Wait{For: WaitWorkers, Message: "waits for its turn on host " + h.Name}
+		}
+	}
+	return nil
 }
 
 // SwitchoverWait is WindowWait, except that it returns nil while c is restarting anyway or its window is waived.

@@ -62,6 +62,8 @@ type Maintenance struct {
 	IgnoreWindows  bool      // all windows are disabled
 	Workers        int       // number of clusters in which work may run at once; 0 means no limit
 	Rollouts       []Rollout // sorted by cluster
+	// HostsOf returns the hosts that have an instance of a cluster. If it is nil, hosts have no limit.
+	HostsOf func(cluster string) []Host
 }
 
 // otherTeamsHold is how long a failure holds back the clusters of other teams, who cannot dismiss it.
@@ -185,7 +187,7 @@ type WaitCause string
 // Causes of a Wait.
 const (
 	WaitWindow  WaitCause = "window"  // the cluster's maintenance window is closed
-	WaitWorkers WaitCause = "workers" // work is running in as many clusters as allowed
+	WaitWorkers WaitCause = "workers" // work is running in as many clusters as allowed, in all or on a host
 	WaitFailure WaitCause = "failure" // the same change has failed in another cluster
 
 	WaitOperation WaitCause = "operation" // an earlier operation of the cluster has not ended

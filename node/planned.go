@@ -12,7 +12,8 @@ import (
 )
 
 // A rolling restart takes no step until the store has it as a running model.Rollout. That requires an open maintenance
-// window and a free worker. The record lets it finish after the window has closed or the Raft leader has changed.
+// window, a free worker and its turn on each of its hosts. The record lets it finish after the window has closed or the
+// Raft leader has changed.
 // Nothing here is consulted for a failover or a repair.
 
 // rolloutKey is the runAsync key of all changes to rollouts. They are proposed one at a time, so that waiting

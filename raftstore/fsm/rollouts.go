@@ -22,7 +22,7 @@ func rolloutKey(cluster string, work model.Work) string { return cluster + "\x00
 
 // Maintenance returns the settings for planned work, and all rollouts.
 func (s *State) Maintenance() model.Maintenance {
-	m := model.Maintenance{Workers: DefaultWorkers}
+	m := model.Maintenance{Workers: DefaultWorkers, HostsOf: s.hostsOfCluster}
 	enabled := true
 	read := func(key string, into any) {
 		if value := s.SettingValue(key); value != "" {
@@ -36,6 +36,15 @@ func (s *State) Maintenance() model.Maintenance {
 
 	m.Rollouts = slices.Collect(values(rows[model.Rollout](s.txn, rolloutsTable, "id_prefix", "")))
 	return m
+}
+
+func (s *State) hostsOfCluster(cluster string) (hosts []model.Host) {
+	for i := range s.Instances(cluster) {
+		if h, known := s.Host(i.Host); known {
+			hosts = append(hosts, h)
+		}
+	}
+	return hosts
 }
 
 // Rollout looks up the progress of one kind of work in a cluster.
