@@ -91,6 +91,9 @@ type ChangeResult struct {
 	// HostsInUse are the hosts that a revocation with ?cascade=true has left alone, because they have instances or
 	// are Raft servers.
 	HostsInUse []string `json:"hostsInUse,omitempty"`
+	// Staying has, for a drain, the clusters whose instance cannot leave the host, each with the reason. The room that
+	// the drain's other moves need is taken into account.
+	Staying map[string]string `json:"staying,omitempty"`
 
 	Operation model.OperationID `json:"operation,omitempty"` // that carries out the change, if there is one
 }

@@ -87,14 +87,12 @@ func (c *controller) place(
 	ctx context.Context, state State, cluster model.Cluster, instances []model.Instance, l model.Leadership,
 	electing bool,
 ) placement.Plan {
-	plan, err := placement.Place(placement.Request{
-		Cluster:   cluster,
-		Instances: instances,
-		Primary:   primaryName(l, instances),
-		Hosts:     c.candidates(state, cluster.Name),
-		Limits:    state.TeamLimits(cluster.Team),
-		Evacuated: placement.EvacuatedDataCenter.Get(state.SettingValue),
-	})
+	request := placementRequest(state, cluster, instances)
+	request.Primary = primaryName(l, instances)
+	request.Hosts = c.candidates(state, cluster.Name)
+	request.Intended = c.intendedHosts(state, request.Hosts, instances)
+
+	plan, err := placement.Place(request)
 	if err != nil && len(plan.Add) == 0 {
 		c.reportUnplaced(ctx, &cluster, err.Error())
 	}

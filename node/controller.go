@@ -29,6 +29,7 @@ type controller struct {
 	switchoverAt map[string]time.Duration // node clock time of the last switchover request for a removal
 	stepTimers   map[string]stepTimer
 	asides       map[string]aside
+	drains       map[string]drainPlan     // by host
 	unplaced     map[string]shortage      // last reported
 	choices      map[string]choice        // proposed since the cluster was last evaluated
 	linkTestedAt map[string]time.Duration // by host, for examineInterval
@@ -68,6 +69,7 @@ func newController(n *Node) *controller {
 		choices:      map[string]choice{},
 		stepTimers:   map[string]stepTimer{},
 		asides:       map[string]aside{},
+		drains:       map[string]drainPlan{},
 		unplaced:     map[string]shortage{},
 		switchoverAt: map[string]time.Duration{},
 		checkpointAt: map[string]time.Duration{},

@@ -18,7 +18,7 @@ func hostDrainCommand() *command {
 		Name: "drain", ArgsUsage: "HOST", Usage: "move a host's instances to other hosts",
 		Description: withExamples(
 			"Clones each instance to another host before removing it; primaries switch over. The old\n"+
-				"data directories are kept. If no host can take an instance, it stays and pgctl status\n"+
+				"data directories are kept. If no host can take an instance, it stays, and the plan\n"+
 				"shows the reason. A switchover waits for the cluster's maintenance window.\n"+
 				"In both cases the exit status is 11.",
 			"pgctl host drain db-3",
@@ -43,13 +43,17 @@ func hostUndrainCommand() *command {
 
 func drainHost(ctx context.Context, s *session, args []string) error {
 	host := args[0]
-	noRoom := s.clustersWithoutRoom(ctx, host)
 	out, err := s.request(ctx, change{
 		effect: "move all instances off " + host + ", and disrupt connected applications with each switchover",
 		send:   func(ctx context.Context) (api.ChangeResult, error) { return s.api.Drain(ctx, host) },
 	})
 	if err != nil {
 		return err
+	}
+	if len(out.Plan) == 0 { // which would have named them
+		for _, cluster := range slices.Sorted(maps.Keys(out.Staying)) {
+			s.progressf("warning: %s cannot leave %s: %s", cluster, host, out.Staying[cluster])
+		}
 	}
 	postponed, err := s.postponedSwitchovers(ctx, host)
 	if err != nil {
@@ -70,45 +74,18 @@ func drainHost(ctx context.Context, s *session, args []string) error {
 	if !s.waits() {
 		return nil
 	}
-	return s.waiter().Drained(ctx, host, out.Index, func(ctx context.Context, remaining []api.ClusterSummary) error {
-		return s.checkDrain(ctx, host, remaining, noRoom)
-	})
+	return s.waiter().Drained(ctx, host, out.Index, func(ctx context.Context) error { return s.checkWindows(ctx, host) })
 }
 
-// clustersWithoutRoom warns of the clusters whose instance on host no other host can take, and returns them.
-func (s *session) clustersWithoutRoom(ctx context.Context, host string) (clusters []string) {
-	prediction, err := s.api.WhatIf(ctx, host, "")
-	if err != nil { // a drain must work during an outage too
-		return nil
-	}
-
-	for _, c := range prediction.Losses[0].Clusters {
-		if c.NoRoom != "" {
-			s.progressf("warning: %s has no room on another host: %s", c.Name, c.NoRoom)
-			clusters = append(clusters, c.Name)
-		}
-	}
-	return clusters
-}
-
-// checkDrain fails with model.ErrPending if a drain cannot end before a window opens or somebody makes room.
-func (s *session) checkDrain(ctx context.Context, host string, left []api.ClusterSummary, noRoom []string) error {
+// checkWindows fails with model.ErrPending if a drain cannot end before a window opens.
+func (s *session) checkWindows(ctx context.Context, host string) error {
 	postponed, err := s.postponedSwitchovers(ctx, host)
-	if err != nil {
+	if err != nil || len(postponed) == 0 || s.Bool("now") {
 		return err
 	}
-	if len(postponed) > 0 && !s.Bool("now") {
-		return model.Pendingf("the drain of %s waits for the maintenance window of %s",
-			host, strings.Join(slices.Sorted(maps.Keys(postponed)), ", ")).
-			WithHint("it continues by itself; to switch over at once, run pgctl host drain %s --now", host)
-	}
-
-	moves := func(c api.ClusterSummary) bool { return len(c.Hosts) > c.Instances || !slices.Contains(noRoom, c.Name) }
-	if slices.ContainsFunc(left, moves) {
-		return nil
-	}
-	return model.Pendingf("the drain of %s waits for room for %s", host, strings.Join(noRoom, ", ")).
-		WithHint("it continues when a host is added; pgctl host undrain %s ends it", host)
+	return model.Pendingf("the drain of %s waits for the maintenance window of %s",
+		host, strings.Join(slices.Sorted(maps.Keys(postponed)), ", ")).
+		WithHint("it continues by itself; to switch over at once, run pgctl host drain %s --now", host)
 }
 
 // postponedSwitchovers returns the clusters that have their primary on host and are outside their maintenance window.

@@ -20,6 +20,7 @@ type Request struct {
 	Hosts     []Host
 	Limits    model.TeamLimits // of the cluster's team
 	Evacuated string           // see EvacuatedDataCenter
+	Intended  []string         // hosts that new instances take if they can; see Drain
 }
 
 // Host is a candidate host with its current liveness and load.
@@ -177,6 +178,7 @@ func additions(r Request, current []model.Instance, missing int, origins []strin
 	for ordinal := 0; missing > 0 && len(candidates) > 0; ordinal++ {
 		best := slices.MinFunc(candidates, func(a, b Host) int {
 			return cmp.Or(cmp.Compare(shortages[a.Name], shortages[b.Name]),
+				cmp.Compare(slices.Index(r.Intended, b.Name), slices.Index(r.Intended, a.Name)),
 				cmp.Compare(centers[a.DataCenter], centers[b.DataCenter]),
 				r.comparePreference(a, b),
 				cmp.Compare(len(a.lowDisks(&r.Cluster.Spec)), len(b.lowDisks(&r.Cluster.Spec))),

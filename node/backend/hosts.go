@@ -10,15 +10,12 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/approval"
-	"github.com/pgctl/pgctl/model/names"
 	"github.com/pgctl/pgctl/node/identity"
 	"github.com/pgctl/pgctl/node/server"
-	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/provision/config"
 	"github.com/pgctl/pgctl/raftstore/fsm"
 )
@@ -92,66 +89,6 @@ func (h *handlers) approveHost(w http.ResponseWriter, r *http.Request, traits mo
 		return server.WriteUnchanged(w, r, view, message)
 	}
 	return server.CommitChange(w, r, h.Store, message, fsm.ApproveHost{Name: name, Traits: traits})
-}
-
-func (h *handlers) setDrained(drained bool) server.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) error {
-		view, host, err := requestedHost(r)
-		if err != nil {
-			return err
-		}
-		switch {
-		case drained && host.Drained:
-			return server.WriteUnchanged(w, r, view, host.Name+" is already marked as drained")
-		case !drained && !host.Drained:
-			return server.WriteUnchanged(w, r, view, host.Name+" already accepts instances")
-		}
-
-		message := host.Name + " accepts instances again"
-		if drained && host.Server {
-			message = "the instances of " + host.Name + ", and its Raft membership, will move to other hosts"
-		} else if drained {
-			message = "the instances of " + host.Name + " will move to other hosts"
-		}
-		index, err := server.Commit(r.Context(), h.Store, fsm.DrainHost{Name: host.Name, Drained: drained})
-		if err != nil {
-			return err
-		}
-
-		out := api.ChangeResult{Changed: true, Message: message}
-		if drained {
-			out.Plan = h.planDrain(r.Context(), view.State, host.Name)
-		}
-		return server.WriteResult(w, r, index, out)
-	}
-}
-
-// planDrain has a line for each instance that a drain moves.
-func (h *handlers) planDrain(ctx context.Context, state *fsm.State, host string) []string {
-	instances := slices.Collect(state.InstancesOf(host))
-	lines := make([]string, len(instances))
-	service.Each(instances, func(n int, i model.Instance) {
-		c, _ := state.Cluster(i.Cluster)
-		if c.Deleted != nil {
-			return
-		}
-
-		line := "move standby " + i.Name
-		if primary, _ := state.Primary(c.Name); primary.Name == i.Name {
-			line = "move primary " + i.Name + " with a switchover"
-			if wait := state.Maintenance().SwitchoverWait(&c, time.Now()); wait != nil {
-				line += ", which " + wait.Message
-			}
-			if found := h.Controller.UnloggedTables(ctx, &c); found.AtRisk() {
-				line += "; " + found.Warning()
-			}
-		}
-		if !names.HasStableAddress(&c, state.SettingValue) {
-			line += "; its clients then need a new list of hosts from pgctl dsn " + c.Name
-		}
-		lines[n] = line
-	})
-	return slices.DeleteFunc(lines, func(line string) bool { return line == "" })
 }
 
 func (h *handlers) planReboot(planned bool) server.HandlerFunc {

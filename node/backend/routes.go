@@ -195,11 +195,11 @@ func (h *handlers) hostRoutes() []server.Route {
 				Params: []string{server.DryRunDoc}, Request: model.HostTraits{}, Response: api.ChangeResult{},
 			},
 		},
-		{Method: "POST", Path: "/hosts/{name}/drain", Role: model.Admin, Handler: h.setDrained(true), Doc: server.Doc{
+		{Method: "POST", Path: "/hosts/{name}/drain", Role: model.Admin, Handler: h.drain, Doc: server.Doc{
 			ID: "drainHost", Summary: "Move the instances of a host to other hosts", Response: api.ChangeResult{},
 			Params: []string{server.DryRunDoc},
 		}},
-		{Method: "POST", Path: "/hosts/{name}/undrain", Role: model.Admin, Handler: h.setDrained(false), Doc: server.Doc{
+		{Method: "POST", Path: "/hosts/{name}/undrain", Role: model.Admin, Handler: h.undrain, Doc: server.Doc{
 			ID: "undrainHost", Summary: "Allow instances on a drained host again", Response: api.ChangeResult{},
 			Params: []string{server.DryRunDoc},
 		}},

@@ -193,16 +193,13 @@ func (w Waiter) ForElection(ctx context.Context, name string) {
 }
 
 // Drained waits until a host that was drained at the given store index has no instances other than those of deleted
-// clusters, whose data is only retained, and until it is no Raft server. It fails like [Waiter.Until], or if check does
-// for the clusters that are left; the drain then continues.
-func (w Waiter) Drained(
-	ctx context.Context, host string, index uint64, check func(context.Context, []api.ClusterSummary) error,
-) error {
+// clusters, whose data is only retained, and until it is no Raft server. It fails like [Waiter.Until], if check does
+// while clusters are left, or with model.ErrPending once none of them can leave; the drain then continues.
+func (w Waiter) Drained(ctx context.Context, host string, index uint64, check func(context.Context) error) error {
 	w.interval = time.Second
 	err := w.Until(ctx, "", index-1, func(ctx context.Context) (bool, string, error) {
 		all, err := w.Client.Clusters(ctx, client.ReadOptions{})
 		var remaining, deleted []string
-		var left []api.ClusterSummary
 		for _, c := range all.Clusters {
 			if !slices.Contains(c.Hosts, host) {
 				continue
@@ -211,11 +208,13 @@ func (w Waiter) Drained(
 				deleted = append(deleted, c.Name)
 			} else {
 				remaining = append(remaining, c.Name)
-				left = append(left, c)
 			}
 		}
-		if len(left) > 0 {
-			err = check(ctx, left)
+		if len(remaining) > 0 {
+			err = check(ctx)
+		}
+		if len(remaining) > 0 && err == nil {
+			err = w.checkRoom(ctx, host, remaining)
 		}
 
 		done := all.Index >= index && len(remaining) == 0
@@ -229,6 +228,22 @@ func (w Waiter) Drained(
 		return err
 	}
 	return w.voteMoved(ctx, host)
+}
+
+// checkRoom fails with model.ErrPending if none of the clusters that remain on a drained host can leave it. It asks
+// anew each time, because other changes can take the room that the drain has counted on.
+func (w Waiter) checkRoom(ctx context.Context, host string, remaining []string) error {
+	plan, err := w.Client.Drain(client.DryRun(ctx), host)
+	switch {
+	case err != nil:
+		return err
+	case plan.Changed:
+		return model.Errorf(model.CodeRefused, "the drain of %s was ended by pgctl host undrain", host)
+	case slices.ContainsFunc(remaining, func(cluster string) bool { return plan.Staying[cluster] == "" }):
+		return nil
+	}
+	return model.Pendingf("the drain of %s waits for room for %s", host, strings.Join(remaining, ", ")).
+		WithHint("it continues when a host is added or a stopped cluster runs; pgctl host undrain %s ends it", host)
 }
 
 // voteMoved waits until a drained host is no Raft server. It fails with model.ErrPending if no host can replace it.
