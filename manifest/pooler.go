@@ -55,7 +55,7 @@ var poolerSection = section{
 		}, text("Schema of the lookup function; by default one that dumps leave out")),
 		use(poolerPath+".maxDBConnections", func(r *reader, p *element) {
 			between(1, 100_000)(r, p, &r.cluster.Spec.Pooler.MaxDBConnections)
-		}, integer("Server connections per database, for all processes together; the default, 60, shrinks to fit")),
+		}, integer("Server connections per database, for all processes together; by default up to 60, as far as they fit")),
 		{path: poolerPath + ".dockerImage", treatment: ignored, note: "the hosts' PgBouncer package is used"},
 		{path: poolerPath + ".resources", treatment: object},
 		{path: poolerPath + ".resources.requests", treatment: object},
@@ -161,6 +161,7 @@ func (r *reader) checkPooler() {
 	p.Mode = cmp.Or(p.Mode, defaultPooler.Mode)
 	p.User = cmp.Or(p.User, defaultPooler.User)
 	p.Schema = cmp.Or(p.Schema, defaultPooler.Schema)
+	p.DeclaresDefault = p.MaxDBConnections == model.DefaultDBConnections
 	p.MaxDBConnections = cmp.Or(p.MaxDBConnections, defaultPooler.MaxDBConnections)
 
 	if _, taken := spec.Roles()[p.User]; taken {
@@ -200,7 +201,7 @@ func encodePooler(e *encoder, c *model.Cluster) {
 	e.setOptional(poolerPath+".mode", unlessDefault(p.Mode, defaultPooler.Mode))
 	e.setOptional(poolerPath+".user", unlessDefault(p.User, defaultPooler.User))
 	e.setOptional(poolerPath+".schema", unlessDefault(p.Schema, defaultPooler.Schema))
-	e.setOptional(poolerPath+".maxDBConnections", unlessDefault(p.MaxDBConnections, defaultPooler.MaxDBConnections))
+	e.setOptional(poolerPath+".maxDBConnections", p.DeclaredLimit())
 	e.setOptional(poolerPath+".resources.requests.cpu", formatCPU(p.Resources.CPURequest))
 	e.setOptional(poolerPath+".resources.limits.cpu", formatCPU(p.Resources.CPULimit))
 	e.setOptional(poolerPath+".resources.limits.memory", formatMemory(p.Resources.MemoryLimit))
@@ -239,10 +240,17 @@ func diffPooler(d *differ, old, new *model.Cluster) {
 	value("mode", string(from.Mode), string(to.Mode))
 	value("user", from.User, to.User)
 	value("schema", from.Schema, to.Schema)
-	value("maxDBConnections", strconv.Itoa(from.MaxDBConnections), strconv.Itoa(to.MaxDBConnections))
+	value("maxDBConnections", formatPoolLimit(from), formatPoolLimit(to))
 	value("resources.requests.cpu", formatCPU(from.Resources.CPURequest), formatCPU(to.Resources.CPURequest))
 	value("resources.limits.cpu", formatCPU(from.Resources.CPULimit), formatCPU(to.Resources.CPULimit))
 	value("resources.limits.memory", formatMemory(from.Resources.MemoryLimit), formatMemory(to.Resources.MemoryLimit))
+}
+
+func formatPoolLimit(p model.Pooler) string {
+	if p.DeclaredLimit() == 0 {
+		return ""
+	}
+	return strconv.Itoa(p.DeclaredLimit())
 }
 
 func trueOrEmpty(set bool) string {

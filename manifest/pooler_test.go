@@ -37,3 +37,15 @@ spec:
 		}
 	}
 }
+
+func TestDeclaredPoolLimitIsKept(t *testing.T) {
+	derived := parseDurability(t, 2, "enableConnectionPooler: true")
+	declared := parseDurability(t, 2, "enableConnectionPooler: true, connectionPooler: {maxDBConnections: 60}")
+	checkRoundTrip(t, declared)
+	if derived.Spec.Pooler.DeclaredLimit() != 0 || declared.Spec.Pooler.DeclaredLimit() != 60 {
+		t.Errorf("got %+v and %+v", derived.Spec.Pooler, declared.Spec.Pooler)
+	}
+	if changes := Diff(derived, declared, nil); len(changes) != 1 {
+		t.Errorf("changes: %+v", changes)
+	}
+}

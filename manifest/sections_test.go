@@ -132,6 +132,7 @@ func zeroEachField(t *testing.T, path string, v reflect.Value, flush func(), vis
 	switch kind := v.Kind(); {
 	case path == "Spec.Pooler.Resources.MemoryRequest": // poolers reserve nothing
 	case path == "Spec.Durability.NoFloor": // it excludes Strict; see TestOnlyOwnStrictFieldLiftsTheFloor
+	case path == "Spec.Pooler.DeclaresDefault": // it excludes any other limit; see TestDeclaredPoolLimitIsKept
 	case v.IsZero() && strings.HasPrefix(path, "Spec.Subscriptions["): // cluster and host exclude each other
 	case strings.HasSuffix(path, "].InheritedFrom"): // the store sets it
 	case strings.Contains(path, ".Repository.Former"): // the store sets them, for a cluster that has changed its team

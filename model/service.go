@@ -35,7 +35,7 @@ const (
 )
 
 // Pooler configures a cluster's PgBouncer processes. The zero value disables them. Otherwise all fields except
-// Resources and Parameters are set.
+// Resources, Parameters and DeclaresDefault are set.
 type Pooler struct {
 	Primary          bool      `json:"primary,omitempty"`          // provide ServicePooler
 	Replica          bool      `json:"replica,omitempty"`          // provide ServiceReplicaPooler
@@ -47,10 +47,21 @@ type Pooler struct {
 	Resources        Resources `json:"resources,omitzero"`         // of each process
 
 	Parameters map[string]string `json:"parameters,omitempty"` // of PgBouncer, by name
+
+	// DeclaresDefault is true if the manifest itself sets maxDBConnections to 60, which then does not shrink.
+	DeclaresDefault bool `json:"declaresDefault,omitempty" level:"2"`
 }
 
-// DefaultDBConnections is the default of Pooler.MaxDBConnections. Unlike other values, it shrinks to fit the server.
+// DefaultDBConnections is the default of Pooler.MaxDBConnections.
 const DefaultDBConnections = 60
+
+// DeclaredLimit returns the MaxDBConnections that the manifest sets, or 0 if the limit shrinks to fit the server.
+func (p Pooler) DeclaredLimit() int {
+	if p.MaxDBConnections == DefaultDBConnections && !p.DeclaresDefault {
+		return 0
+	}
+	return p.MaxDBConnections
+}
 
 // LookupSchema is the default of Pooler.Schema. Like all schemas with its prefix, it is left out by pg_dump, and only a
 // superuser can create it.

@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/lab/drivers"
@@ -36,6 +37,7 @@ func TestPooler(t *testing.T) {
 	waitHealthy(t, pooled, 2)
 	checkPoolerLogins(t)
 	checkPoolersHideRestarts(t)
+	checkPoolsFitIntoServer(t)
 
 	apply(t, manifest(pooled, 3))
 	eventually(t, "the poolers are removed", func() (bool, string) {
@@ -241,6 +243,39 @@ func checkReloadsFailNoClient(t *testing.T) {
 	if failed := stop(); failed > 0 {
 		t.Errorf("%d clients have failed", failed)
 	}
+}
+
+// Two databases that the manifest does not declare shrink the pools, so that busy clients of all three wait in the
+// pooler and not for a connection of PostgreSQL. The limit falls from 60 to at most 26, for three poolers.
+func checkPoolsFitIntoServer(t *testing.T) {
+	primary, host := primaryOf(t, pooled)
+	superuser := connectAsAgent(t, pooled, primary)
+	u := poolerURL(t, host)
+	for _, database := range []string{"second", "third"} {
+		mustExec(t, superuser, "create database "+database+" owner app")
+		u.Path = database
+		waitForResult(t, u.String(), "current_database()", database)
+	}
+
+	var clients []*pgx.Conn
+	for range 15 {
+		clients = append(clients, connectToPooler(t, u))
+	}
+	eventually(t, "the clients share at most eight connections", func() (bool, string) {
+		backends := make([]int, len(clients))
+		var queries errgroup.Group
+		for n, conn := range clients {
+			queries.Go(func() error {
+				return conn.QueryRow(t.Context(), "select pg_backend_pid() from pg_sleep(0.5)").Scan(&backends[n])
+			})
+		}
+		if err := queries.Wait(); err != nil {
+			t.Fatal(err)
+		}
+
+		slices.Sort(backends)
+		return len(slices.Compact(backends)) <= 8, fmt.Sprint(backends)
+	})
 }
 
 // Restarting all instances in place fails no transaction of either pooler.

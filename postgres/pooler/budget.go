@@ -9,21 +9,29 @@ import (
 // database, but none for all together.
 type Budget struct {
 	Server      int // the connections that PostgreSQL admits for ordinary roles
-	Pools       int // the declared databases, for each kind of pooler that leads to the primary
+	Pools       int // the databases, for each kind of pooler that leads to the primary
 	PerDatabase int // the limit in effect
 }
 
-// BudgetOf returns the budget of a cluster with a pooler. A default limit leaves a sixth of the server's connections to
-// direct clients and to the lookups of passwords.
-func BudgetOf(spec *model.ClusterSpec) Budget {
+// BudgetOf returns the budget of a cluster with a pooler, for its declared databases and those in use. A default limit
+// leaves a sixth of the server's connections to direct clients and to the lookups of passwords.
+func BudgetOf(spec *model.ClusterSpec, inUse ...string) Budget {
+	databases := map[string]bool{}
+	for name := range spec.AllDatabases() {
+		databases[name] = true
+	}
+	for _, name := range inUse {
+		databases[name] = true
+	}
+
 	b := Budget{
-		Server: config.OrdinaryConnections(spec.Parameters), Pools: max(len(spec.AllDatabases()), 1),
+		Server: config.OrdinaryConnections(spec.Parameters), Pools: max(len(databases), 1),
 		PerDatabase: spec.Pooler.MaxDBConnections,
 	}
 	if spec.Pooler.Primary && spec.Pooler.Replica && spec.Instances == 1 {
 		b.Pools *= 2
 	}
-	if b.PerDatabase == model.DefaultDBConnections {
+	if spec.Pooler.DeclaredLimit() == 0 {
 		b.PerDatabase = max(min(b.PerDatabase, (b.Server-b.Server/6)/b.Pools), 1)
 	}
 	return b

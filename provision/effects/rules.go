@@ -26,7 +26,7 @@ var rules = []rule{
 		concerns: func(c *model.Cluster) bool {
 			return c.Spec.Pooler.Enabled() && pooler.BudgetOf(&c.Spec).PerDatabase < c.Spec.Pooler.MaxDBConnections
 		},
-		summary: "the pools shrink to fit into max_connections; any maxDBConnections other than 60 is kept as it is",
+		summary: "the pools shrink to fit into max_connections; to keep them, declare maxDBConnections and apply again",
 	},
 	{
 		level:    2,

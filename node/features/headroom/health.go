@@ -88,7 +88,7 @@ func reportConnections(h *health.Check, i *model.Instance, use model.ConnectionU
 	p.Hint, p.Command = connectionRemedy(i, use)
 	if isHeldByPooler(h, use) {
 		p.Reason += ", which is the cluster's pooler"
-		p.Hint = "lower spec.connectionPooler.maxDBConnections, declare all databases, or raise max_connections"
+		p.Hint = "lower spec.connectionPooler.maxDBConnections, or raise max_connections"
 		p.Command = ""
 	}
 

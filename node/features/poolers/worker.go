@@ -69,6 +69,7 @@ type worker struct {
 	resources *model.Resources // as last applied
 	mayBeHeld bool             // PgBouncer may be paused
 	watch     poolWatch
+	used      usedDatabases
 }
 
 // newWorker returns the worker for id, which takes over the port from previous unless that is nil.
@@ -79,6 +80,7 @@ func newWorker(m *Manager, id identity, previous *worker) *worker {
 		name:      id.cluster + "-pooler",
 		control:   new(sync.Mutex),
 		mayBeHeld: true,
+		used:      usedDatabases{},
 		process:   pooler.Process{Host: m.Processes, Port: id.port, User: id.user},
 	}
 	if previous != nil {
@@ -176,7 +178,7 @@ func (w *worker) config(v *view, target model.Instance) pooler.Config {
 
 		ReachesPostgres: len(v.cluster.Spec.HBA) == 0,
 	}
-	c.Spec.MaxDBConnections = pooler.BudgetOf(&v.cluster.Spec).PerDatabase
+	c.Spec.MaxDBConnections = w.used.limit(&v.cluster.Spec)
 	c.Spec.Instances = len(v.cluster.PoolerNeighbors(v.instances))
 	for _, h := range v.hosts {
 		c.SourceRanges = append(c.SourceRanges, h.Address)
@@ -209,6 +211,7 @@ func (w *worker) apply(ctx context.Context, v *view, target model.Instance) erro
 	}
 
 	pools, err := w.process.Pools(ctx)
+	w.used.note(pools, c.Spec.User, w.Clock())
 	w.recordPools(pools, c)
 	w.noteReading(pools, c, err)
 	w.OnPools(&v.cluster, w.id.service, w.process, pools)
