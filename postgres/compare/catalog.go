@@ -61,11 +61,18 @@ func newCatalog(ctx context.Context, conn *pgx.Conn) (c Catalog, err error) {
 	return c, err
 }
 
-// ReadCatalog returns the objects of the session's database. It needs no privileges. It can fail if one is dropped
-// meanwhile.
+// ruleRelationsSQL counts the relations that stay locked when the definitions of all views and rules are printed.
+const ruleRelationsSQL = `select count(distinct refobjid) from pg_depend
+	where classid = 'pg_rewrite'::regclass and refclassid = 'pg_class'::regclass and refobjid >= 16384`
+
+// ReadCatalog returns the objects of the session's database. It needs no privileges. It fails like
+// [session.CheckLocks], and can fail if an object is dropped meanwhile.
 func ReadCatalog(ctx context.Context, conn *pgx.Conn) (Catalog, error) {
 	c, err := newCatalog(ctx, conn)
 	if err != nil {
+		return c, err
+	}
+	if err := session.CheckLocks(ctx, conn, "reading the views", ruleRelationsSQL); err != nil {
 		return c, err
 	}
 

@@ -131,23 +131,37 @@ const sequencesSQL = `select c.oid::regclass::text, coalesce(pg_sequence_last_va
 		case when current_setting('server_version_num')::int >= 180000 then format('pg_get_sequence_data(%s::oid)', c.oid)
 			else format('%s where tableoid = %s::oid and 1 / (%1$L::regclass::oid = %2$s::oid)::int = 1',
 				c.oid::regclass, c.oid) end
-	from pg_class c where c.relkind = 'S' and ` + permanentSQL + ` and ` + readableSQL
+	from pg_class c where c.oid = any ($1::oid[])`
+
+// sequenceBatch is how many sequences one query reads. Each stays locked until its transaction ends, and the table of
+// locks is shared with the application.
+const sequenceBatch = 100
 
 // ReadSequences returns all sequences that the session may read, or the error of a query.
 func ReadSequences(ctx context.Context, conn *pgx.Conn) (Sequences, error) {
-	all, err := session.Structs[sequence](ctx, conn, sequencesSQL)
+	oids, err := session.Column[uint32](ctx, conn,
+		"select c.oid from pg_class c where c.relkind = 'S' and "+permanentSQL+" and "+readableSQL)
+	if err != nil {
+		return nil, err
+	}
 
 	states := Sequences{}
 	var queries []string
-	for _, s := range all {
-		states[s.Name] = s.State
-		if s.State == "" {
-			queries = append(queries, s.Query)
+	for batch := range slices.Chunk(oids, sequenceBatch) {
+		all, err := session.Structs[sequence](ctx, conn, sequencesSQL, batch)
+		if err != nil {
+			return nil, err
+		}
+		for _, s := range all {
+			states[s.Name] = s.State
+			if s.State == "" {
+				queries = append(queries, s.Query)
+			}
 		}
 	}
 
-	for batch := range slices.Chunk(queries, 50) {
-		all, err = session.Structs[sequence](ctx, conn, strings.Join(batch, " union all "))
+	for batch := range slices.Chunk(queries, sequenceBatch) {
+		all, err := session.Structs[sequence](ctx, conn, strings.Join(batch, " union all "))
 		if err != nil {
 			return nil, err
 		}
@@ -155,7 +169,7 @@ func ReadSequences(ctx context.Context, conn *pgx.Conn) (Sequences, error) {
 			states[s.Name] = s.State
 		}
 	}
-	return states, err
+	return states, nil
 }
 
 // Differences compares the sequences that both sides have.

@@ -17,6 +17,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/dump"
+	"github.com/pgctl/pgctl/postgres/session"
 )
 
 // Tools is what a child job needs to copy a schema.
@@ -121,12 +122,16 @@ func (r *replica) scriptEncoding() string {
 	return "UTF8"
 }
 
-// dump runs pg_dump. That yields its locks before it could deadlock with an application's DDL, and is then repeated.
+// dump runs pg_dump, if its locks fit. It yields them before it could deadlock with an application's DDL, and is then
+// repeated.
 func (r *replica) dump(ctx context.Context, c *client, more ...string) (dump.Entries, error) {
 	major := max(r.from.major(), r.to.major())
 	installed, ok := (&model.Host{Postgres: r.Installed}).Installation(major)
 	if !ok {
 		return nil, refused("the tools of PostgreSQL %d are not installed", major)
+	}
+	if err := session.CheckLocks(ctx, c.Conn, "a dump of the schema", session.DumpedTablesSQL); err != nil {
+		return nil, err
 	}
 	conninfo, err := r.toolConninfo(major, c)
 	if err != nil {
