@@ -164,7 +164,7 @@ func (b *Backend) SetLeadership(cluster string, change func(*model.Leadership), 
 
 // Options returns the options of a server with all routes. Every verified certificate belongs to an admin.
 func (b *Backend) Options() server.Options {
-	options := backend.Options(b.deps())
+	options := backend.Options(b.Deps())
 	options.IdentifyCertificate = func(c *x509.Certificate) (model.Caller, bool) {
 		return model.Caller{Name: cmp.Or(c.Subject.CommonName, "me"), Role: model.Admin}, true
 	}
@@ -172,9 +172,10 @@ func (b *Backend) Options() server.Options {
 }
 
 // Features returns all features of this daemon, joined. None of their controllers runs.
-func (b *Backend) Features() feature.Feature { return b.deps().Features }
+func (b *Backend) Features() feature.Feature { return b.Deps().Features }
 
-func (b *Backend) deps() backend.Deps {
+// Deps returns the parts of this daemon, for a test that replaces one.
+func (b *Backend) Deps() backend.Deps {
 	log := slog.New(slog.DiscardHandler)
 	daemon := config.Daemon{Name: "db1"}
 	daemon.Cluster.Server = true

@@ -101,5 +101,5 @@ func (h *handlers) planDeparture(ctx context.Context, state *fsm.State, i model.
 	if !names.HasStableAddress(&c, state.SettingValue) {
 		line += "; its clients then need a new list of hosts from pgctl dsn " + c.Name
 	}
-	return []string{line}
+	return append([]string{line}, h.Features.Hooks.WarnOfNewHost(ctx, state, &c, i.Name)...)
 }

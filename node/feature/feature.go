@@ -81,6 +81,9 @@ type Hooks struct {
 	AccessSettings []string
 	// Outlook returns, by instance name, what will become of those instances of a cluster whose hosts are lost.
 	Outlook func(state *fsm.State, hosts map[string]ha.HostStatus, c *model.Cluster) map[string]string
+	// WarnOfNewHost returns warnings for a plan, which name the recent clients of a cluster whose lists of hosts would
+	// lack a new instance. replaced is the instance that leaves in its place, or "".
+	WarnOfNewHost func(ctx context.Context, state *fsm.State, c *model.Cluster, replaced string) []string
 	// InstallationStatus returns the health of what belongs to no cluster.
 	InstallationStatus func(state *fsm.State, now time.Time) api.InstallationStatus
 }

@@ -54,8 +54,8 @@ type Deps struct {
 	WarnOfNewHost Warner
 }
 
-// A Warner returns warnings about a cluster, for a plan.
-type Warner func(ctx context.Context, state *fsm.State, c *model.Cluster) []string
+// A Warner is feature.Hooks.WarnOfNewHost.
+type Warner func(ctx context.Context, state *fsm.State, c *model.Cluster, replaced string) []string
 
 // Routes returns the routes for the room on hosts and for moves.
 func Routes(d Deps) []server.Route {

@@ -93,7 +93,7 @@ func (d Deps) startMove(w http.ResponseWriter, r *http.Request, request api.Move
 		To:          added.Host,
 		Replacement: added.Name,
 		Primary:     l.Primary == old.Incarnation,
-		Warnings:    append(moveWarnings(state, &c, old, added), d.WarnOfNewHost(r.Context(), state, &c)...),
+		Warnings:    append(moveWarnings(state, &c, old, added), d.WarnOfNewHost(r.Context(), state, &c, old.Name)...),
 	}
 	if out.Primary {
 		if !old.Damaged() {

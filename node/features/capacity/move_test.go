@@ -46,7 +46,7 @@ func newAPI(t *testing.T) (http.Handler, *raftstore.Store) {
 	options.Routes = capacity.Routes(capacity.Deps{
 		Store: store, HostStatus: func() map[string]ha.HostStatus { return nil },
 		LiveStatus:    func(string) []api.LiveStatus { return nil },
-		WarnOfNewHost: func(context.Context, *fsm.State, *model.Cluster) []string { return nil },
+		WarnOfNewHost: func(context.Context, *fsm.State, *model.Cluster, string) []string { return nil },
 	})
 	kinds := operations.Kinds{model.OpMove: {Cancel: capacity.CancelMove}}
 	options.Routes = append(options.Routes, operations.Routes(store, kinds)...)

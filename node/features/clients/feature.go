@@ -44,6 +44,7 @@ func New(r *Registry) feature.Feature {
 		HostControllers: []service.Controller{r.controller()},
 		Services:        []service.Service{{Name: "client-changes", Run: r.forwardChanges}},
 		Planner:         feature.Planner{Verify: []feature.Step{r.warnOfLockouts, r.warnOfNewHosts}},
+		Hooks:           feature.Hooks{WarnOfNewHost: r.WarnOfNewHost},
 	}
 }
 

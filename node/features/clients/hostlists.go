@@ -21,27 +21,47 @@ func (r *Registry) warnOfNewHosts(p *feature.Plan) ([]string, error) {
 	if p.Current == nil || p.Current.Spec.Instances == 0 || p.Wanted.Spec.Instances <= p.Current.Spec.Instances {
 		return nil, nil
 	}
-	return r.WarnOfNewHost(p.Context, p.State, p.Current), nil
+	return r.WarnOfNewHost(p.Context, p.State, p.Current, ""), nil
 }
 
-// WarnOfNewHost names the clients whose lists of hosts would lack a new instance of c. It leaves out those of hosts
-// that do not answer, since instances must be added during an outage too.
-func (r *Registry) WarnOfNewHost(ctx context.Context, state *fsm.State, c *model.Cluster) (warnings []string) {
-	if names.HasStableAddress(c, state.SettingValue) {
+// WarnOfNewHost implements feature.Hooks.WarnOfNewHost. It leaves out the clients of hosts that do not answer, since
+// instances must be added during an outage too.
+func (r *Registry) WarnOfNewHost(ctx context.Context, state *fsm.State, c *model.Cluster, replaced string) []string {
+	routes := outdatedRoutes(c, slices.Collect(state.Instances(c.Name)), replaced)
+	if len(routes) == 0 || names.FromSettings(state.SettingValue).Configured {
 		return nil
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, 2*planTimeout)
 	defer cancel()
 	out, _ := r.fetch(ctx, state, c, planTimeout)
-	return describeHostLists(c.Name, out.Clients)
+	return describeHostLists(c.Name, out.Clients, routes)
 }
 
-func describeHostLists(cluster string, clients []api.Client) []string {
+// outdatedRoutes returns the routes without a virtual IP on which a list of hosts may stop working. An added instance
+// takes no standby and no pooler away, but may become the primary.
+func outdatedRoutes(c *model.Cluster, instances []model.Instance, replaced string) (routes []api.ClientRoute) {
+	losesPooler := slices.ContainsFunc(c.PoolerNeighbors(instances), func(i model.Instance) bool {
+		return i.Name == replaced
+	})
+	add := func(route api.ClientRoute, service model.Service, changes bool) {
+		if _, hasVirtualIP := c.Spec.VirtualIPs[service]; changes && !hasVirtualIP {
+			routes = append(routes, route)
+		}
+	}
+
+	add(api.RoutePrimary, model.ServicePrimary, true)
+	add(api.RouteStandby, model.ServiceReplica, replaced != "")
+	add(api.RoutePooler, model.ServicePooler, losesPooler)
+	add(api.RouteReplicaPooler, model.ServiceReplicaPooler, losesPooler)
+	return routes
+}
+
+func describeHostLists(cluster string, clients []api.Client, routes []api.ClientRoute) []string {
 	var affected []string
 	for _, c := range clients {
 		text := c.Describe() + " from " + c.Address
-		if c.Route == api.RoutePrimary && c.Address != api.LocalAddress && !slices.Contains(affected, text) {
+		if slices.Contains(routes, c.Route) && c.Address != api.LocalAddress && !slices.Contains(affected, text) {
 			affected = append(affected, text)
 		}
 	}
@@ -53,5 +73,5 @@ func describeHostLists(cluster string, clients []api.Client) []string {
 		affected = append(affected[:maxNamedClients], fmt.Sprint(more, " more"))
 	}
 	return []string{"the list of hosts changes; give a new string from pgctl dsn " + cluster + " to " +
-		strings.Join(affected, ", ") + ", or they lose the primary when it goes to the new host"}
+		strings.Join(affected, ", ") + ", or they cannot connect to the new host"}
 }
