@@ -60,8 +60,11 @@ type InstanceMove struct {
 	From        string   `json:"from"`
 	To          string   `json:"to"`
 	Replacement string   `json:"replacement"`       // name of the new instance
-	Primary     bool     `json:"primary,omitempty"` // the move includes a switchover to Replacement
+	Primary     bool     `json:"primary,omitempty"` // the move includes a switchover, by default to Replacement
 	Warnings    []string `json:"warnings,omitempty"`
+
+	// ToStandby is true if the switchover goes to the best standby, since lists of hosts lack Replacement.
+	ToStandby bool `json:"toStandby,omitempty"`
 
 	Wait *model.Wait `json:"wait,omitempty"` // set if the switchover waits for the maintenance window
 

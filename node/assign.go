@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/names"
 	"github.com/pgctl/pgctl/model/placement"
 	"github.com/pgctl/pgctl/node/ha"
 )
@@ -116,8 +117,8 @@ func (c *controller) assignDeleted(
 }
 
 // unassign removes the named instances from the store.
-func (c *controller) unassign(cluster string, names []string) proposal {
-	return func(ctx context.Context) error { return c.node.Proposer.SetInstances(ctx, cluster, nil, names, nil) }
+func (c *controller) unassign(cluster string, removed []string) proposal {
+	return func(ctx context.Context) error { return c.node.Proposer.SetInstances(ctx, cluster, nil, removed, nil) }
 }
 
 // dispensable returns the names up to the first instance that may have the last intact data.
@@ -165,19 +166,35 @@ func (c *controller) reportUnplaced(ctx context.Context, cluster *model.Cluster,
 	})
 }
 
-// chooseSuccessor returns the instance that was added to replace the primary on request, or "". That is also
-// the result if it has inherited tags that forbid its promotion.
+// chooseSuccessor returns the instance that was added to replace the primary on request, or "" for the best standby.
+// The latter also if the replacement has inherited tags that forbid its promotion, and if HasListedSuccessor.
 func chooseSuccessor(
 	state State, cluster *model.Cluster, l model.Leadership, instances []model.Instance,
 ) model.Incarnation {
 	at := slices.IndexFunc(instances, func(i model.Instance) bool { return i.Incarnation == l.Primary })
+	if at < 0 || HasListedSuccessor(state, cluster, instances[at].Name, instances[at].MoveTo) {
+		return ""
+	}
+
 	for _, i := range instances {
-		if at >= 0 && i.Host == instances[at].MoveTo && i.Desired != model.DesiredRemoved && !isMoving(state, i) &&
+		if i.Host == instances[at].MoveTo && i.Desired != model.DesiredRemoved && !isMoving(state, i) &&
 			cluster.Spec.Tags[i.Name].Promotable() {
 			return i.Incarnation
 		}
 	}
 	return ""
+}
+
+// HasListedSuccessor reports whether a primary that moves to a host should hand over to one of its standbys instead of
+// its replacement, because applications have a list of hosts that lacks the new one.
+func HasListedSuccessor(state State, cluster *model.Cluster, primary, to string) bool {
+	if names.HasStableAddress(cluster, state.SettingValue) {
+		return false
+	}
+	return slices.ContainsFunc(slices.Collect(state.Instances(cluster.Name)), func(i model.Instance) bool {
+		stays := i.Desired != model.DesiredRemoved && !isMoving(state, i)
+		return i.Name != primary && i.Host != to && stays && !i.Damaged() && cluster.Spec.Tags[i.Name].Promotable()
+	})
 }
 
 // warnOrphanedTags records a warning for each evicted instance that has tags but no heir, as when the tags were

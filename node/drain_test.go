@@ -51,3 +51,29 @@ func TestDrainFollowsItsPlanInAnyOrder(t *testing.T) {
 		t.Errorf("only these were placed: %+v", placed)
 	}
 }
+
+func TestMovedPrimaryStaysInListOfHosts(t *testing.T) {
+	const replacement = "eeeeeeee"
+	for name, c := range map[string]struct {
+		edit func(*model.ClusterSpec)
+		want model.Incarnation
+	}{
+		"a list of hosts": {func(*model.ClusterSpec) {}, ""},
+		"a virtual IP": {func(s *model.ClusterSpec) {
+			s.VirtualIPs = map[model.Service][]string{model.ServicePrimary: nil}
+		}, replacement},
+		"no standby can take over": {func(s *model.ClusterSpec) {
+			s.Tags = map[string]model.Tags{"shop-1": {NoFailover: true}, "shop-2": {NoFailover: true}}
+		}, replacement},
+	} {
+		s := newFixture(t).store.state
+		c.edit(&s.cluster.Spec)
+		s.instances[0].MoveTo = "four"
+		s.instances = append(s.instances, model.Instance{
+			Name: "shop-3", Host: "four", Incarnation: replacement, Desired: model.DesiredRunning,
+		})
+		if got := chooseSuccessor(s, &s.cluster, s.leadership, s.instances); got != c.want {
+			t.Errorf("%s: the successor is %q, want %q", name, got, c.want)
+		}
+	}
+}

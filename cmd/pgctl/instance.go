@@ -39,8 +39,9 @@ func moveCommand() *command {
 		Name: "move", ArgsUsage: "INSTANCE --to-host HOST", Usage: "move an instance to another host",
 		Description: withExamples(
 			"Clones a new instance on HOST, and removes the old one once the new one has joined. A primary switches\n"+
-				"over to the new instance first, in its maintenance window. The move continues if this command is\n"+
-				"interrupted; repeat it to follow it again. The old data directory is kept until you delete it.",
+				"over first, in its maintenance window: to the new instance if there is a virtual IP or a DNS name,\n"+
+				"and otherwise to a standby if it has one. The move continues if this command is interrupted; repeat\n"+
+				"it to follow it again. The old data directory is kept until you delete it.",
 			"pgctl instance move shop-1 --to-host db-4 --dry-run",
 			"pgctl instance move shop-1 --to-host db-4",
 			"pgctl instance move shop-1 --cancel"),
@@ -129,7 +130,9 @@ func printMove(w io.Writer, m api.InstanceMove) {
 	}
 
 	fmt.Fprintf(w, "add %s on %s\n", m.Replacement, m.To)
-	if m.Primary {
+	if m.ToStandby {
+		fmt.Fprintf(w, "switch over from %s to a standby, since lists of hosts lack %s\n", m.Instance, m.To)
+	} else if m.Primary {
 		fmt.Fprintf(w, "switch over from %s to %s\n", m.Instance, m.Replacement)
 	}
 	fmt.Fprintf(w, "remove %s from %s\n", m.Instance, m.From)

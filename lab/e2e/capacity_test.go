@@ -114,7 +114,7 @@ func TestTuningAndMove(t *testing.T) {
 		t.Errorf("plan with more memory:\n%s", out)
 	}
 
-	// The new instance becomes the primary, so the writer must know every host.
+	// Both instances move, so the writer must know every host.
 	u := parseURL(t, dsn(t, name))
 	u.Host = fmt.Sprintf("127.0.0.1:%[1]s,127.0.0.2:%[1]s,127.0.0.3:%[1]s,127.0.0.4:%[1]s", u.Port())
 	w := startWriterAt(t, u.String())
@@ -146,9 +146,11 @@ func TestTuningAndMove(t *testing.T) {
 	}
 	mustRun(t, "instance", "move", old, "--to-host", free[0], "--yes", "--now", "--timeout", waitTimeout.String())
 	waitHealthy(t, name, 1)
-	if primary, host := primaryOf(t, name); primary != move.Replacement || host != free[0] {
+	if primary, host := primaryOf(t, name); !move.ToStandby || slices.Contains(free, host) {
 		t.Errorf("the primary is %s on %s after %+v", primary, host, move)
 	}
+	mustRun(t, "switchover", name, "--to", move.Replacement, "--now", "--yes")
+	waitHealthy(t, name, 1)
 	const settings = "select string_agg(current_setting(name), ' ') from " +
 		"unnest('{shared_buffers,work_mem,max_wal_size,max_parallel_workers}'::text[]) name"
 	if got, err := queryText(t, u.String(), settings); got != "64MB 7MB 128MB 2" {

@@ -97,6 +97,7 @@ func (d Deps) startMove(w http.ResponseWriter, r *http.Request, request api.Move
 	}
 	if out.Primary {
 		if !old.Damaged() {
+			out.ToStandby = node.HasListedSuccessor(state, &c, old.Name, added.Host)
 			out.Wait = state.Maintenance().SwitchoverWait(&c, time.Now())
 		}
 		if wal := api.WALAtRisk(&c, &l, []model.Instance{old}, d.LiveStatus(c.Name)); wal != "" {
@@ -167,7 +168,7 @@ func TrackMove(v operations.View) model.Operation {
 		return v.Run("switching over once %s has caught up and passed a scrub", added.Name)
 	}
 
-	op = v.Run("switching over to %s once it has caught up", added.Name)
+	op = v.Run("switching over once %s has caught up", added.Name)
 	op.Wait = v.State.Maintenance().SwitchoverWait(&v.Cluster, v.Now)
 	return op
 }
