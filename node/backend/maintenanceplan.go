@@ -130,6 +130,7 @@ func (m maintenance) plan(now time.Time) (lines []string) {
 func (m maintenance) planRestart(now time.Time) []string {
 	l, _ := m.state.Leadership(m.cluster.Name)
 	var standbys, primary []string
+	switchesOver := false
 	for _, i := range m.toRestart() {
 		switch {
 		case i.Incarnation != l.Primary:
@@ -139,11 +140,15 @@ func (m maintenance) planRestart(now time.Time) []string {
 		case m.unlogged.AtRisk():
 			primary = append(primary, "restart primary "+i.Name+" in place, because "+m.unlogged.Warning())
 		default:
+			switchesOver = true
 			primary = append(primary, "restart primary "+i.Name+", after a switchover if a standby can take over")
 		}
 	}
 
 	lines := slices.Concat(standbys, primary)
+	if len(standbys) > 0 || switchesOver {
+		lines = append(lines, restartRisks(m.state, m.cluster)...)
+	}
 	wait := m.state.Maintenance().SwitchoverWait(m.cluster, now)
 	if wait != nil && !m.request.Now && m.request.At.IsZero() {
 		lines = append(lines, "the restart "+wait.Message)
@@ -152,4 +157,23 @@ func (m maintenance) planRestart(now time.Time) []string {
 		lines = append(lines, "the restart waits until automatic failover is resumed")
 	}
 	return lines
+}
+
+// restartRisks says what a cluster does without while a standby restarts, if it has only one that can take over.
+func restartRisks(state *fsm.State, c *model.Cluster) []string {
+	promotable := 0
+	for i := range state.Instances(c.Name) {
+		if i.Desired == model.DesiredRunning && c.Spec.Tags[i.Name].Promotable() {
+			promotable++
+		}
+	}
+
+	const noFailover = "there is no failover while the only standby that can take over restarts"
+	switch {
+	case promotable != 2:
+		return nil
+	case c.Spec.Durability.Strict && c.Spec.Instances == 2:
+		return []string{noFailover + ", and commits wait for it"}
+	}
+	return []string{noFailover}
 }

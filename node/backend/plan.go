@@ -99,6 +99,9 @@ func (h *handlers) plan(
 		status := h.reporter().ClusterStatus(view.State, current)
 		out.Drift = drift(status)
 		out.Warnings = append(out.Warnings, h.unloggedWarnings(ctx, current, desired, out.Changes)...)
+		if needsRestart(out.Changes) && desired.Spec.Instances > 1 {
+			out.Warnings = append(out.Warnings, restartRisks(view.State, desired)...)
+		}
 		out.Wait = plannedWait(view.State, desired, status, out.Changes)
 	}
 	return out, nil

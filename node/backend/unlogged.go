@@ -18,8 +18,7 @@ func (c LeaderController) UnloggedTables(ctx context.Context, cluster *model.Clu
 func (h *handlers) unloggedWarnings(
 	ctx context.Context, current, wanted *model.Cluster, changes []api.Change,
 ) (warnings []string) {
-	restarts := wanted.Spec.Instances > 1 &&
-		slices.ContainsFunc(changes, func(c api.Change) bool { return c.Effect == api.EffectRestart })
+	restarts := wanted.Spec.Instances > 1 && needsRestart(changes)
 	moves := !reflect.DeepEqual(current.Spec.Placement, wanted.Spec.Placement)
 	if current.Spec.Instances == 0 || (!restarts && !moves) {
 		return nil
@@ -33,4 +32,8 @@ func (h *handlers) unloggedWarnings(
 		warnings = append(warnings, "if the placement no longer allows the host of the primary, "+found.Warning())
 	}
 	return warnings
+}
+
+func needsRestart(changes []api.Change) bool {
+	return slices.ContainsFunc(changes, func(c api.Change) bool { return c.Effect == api.EffectRestart })
 }
