@@ -102,3 +102,23 @@ func TestFailureDuringRestartWarns(t *testing.T) {
 		t.Errorf("warnings: %v", f.warnings)
 	}
 }
+
+// Commits wait for two of three remote standbys, and for one of the two that remain.
+func TestRestartAcrossDataCentersWarnsNobody(t *testing.T) {
+	f := newAsideFixture(t)
+	s := &f.store.state
+	s.hosts[0].DataCenter = "home"
+	s.hosts = append(s.hosts, model.Host{Name: "four"})
+	s.instances = append(s.instances, model.Instance{
+		Name: "shop-3", Cluster: "shop", Ordinal: 3, Host: "four", Incarnation: "eeeeeeee", Desired: model.DesiredRunning,
+	})
+	s.cluster.Spec.Instances = 4
+	s.cluster.Spec.Durability.AcrossDataCenters = true
+	s.leadership.Rule.Standbys = append(s.leadership.Rule.Standbys, "eeeeeeee")
+	s.leadership.Rule.Acks = 2
+
+	f.run(2*time.Second, ha.TickInterval)
+	if s.instances[1].Restart != 1 || s.leadership.Rule.Acks != 1 || len(f.warnings) > 0 {
+		t.Errorf("rule %+v, warnings %v", s.leadership.Rule, f.warnings)
+	}
+}

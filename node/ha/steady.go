@@ -255,7 +255,7 @@ func requestRule(v View, target model.SyncRule) Decision {
 	joint := JointRule(ElectionRule(&l), target)
 	next.NextRule, next.Joint = &target, &joint
 	severity := model.SeverityInfo
-	if target.Acks < l.EffectiveRule().Acks && !dropsOnlyLeaving(&v, target) {
+	if target.Acks < l.EffectiveRule().Acks && !dropsOnlyLeaving(&v, target) && !followsDeparture(&v, target) {
 		severity = model.SeverityWarning
 	}
 	d := commit(v, next, severity, model.EventRuleRequested, l.Primary,
@@ -278,6 +278,12 @@ func dropsOnlyLeaving(v *View, target model.SyncRule) (planned bool) {
 		planned = true
 	}
 	return planned
+}
+
+// followsDeparture reports whether target only asks for half of the remote standbys that a leaving one has left behind.
+func followsDeparture(v *View, target model.SyncRule) bool {
+	return v.Spec.CrossDataCenter && slices.Equal(target.Standbys, v.Leadership.EffectiveRule().Standbys) &&
+		slices.ContainsFunc(v.Members, func(m Member) bool { return m.Leaving })
 }
 
 func isCutOffFromStore(m *Member) bool { return m != nil && m.Report.StoreAge > StandbyTimeout }
