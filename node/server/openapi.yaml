@@ -3643,6 +3643,7 @@ components:
         plan: {type: array, items: {type: string}, description: '`plan` has, in a dry run, what the caller cannot tell from its request, such as which standby would be promoted.'}
         unlogged: {$ref: '#/components/schemas/UnloggedTables', description: '`unlogged` has, in the dry run of a switchover, the tables that it would empty.'}
         hostsInUse: {type: array, items: {type: string}, description: '`hostsInUse` are the hosts that a revocation with ?cascade=true has left alone, because they have instances or are Raft servers.'}
+        staying: {type: object, additionalProperties: {type: string}, description: '`staying` has, for a drain, the clusters whose instance cannot leave the host, each with the reason. The room that the drain''s other moves need is taken into account.'}
         operation: {type: integer, description: 'that carries out the change, if there is one'}
     ChangeSession:
       type: object
@@ -4877,8 +4878,9 @@ components:
         from: {type: string}
         to: {type: string}
         replacement: {type: string, description: name of the new instance}
-        primary: {type: boolean, description: the move includes a switchover to `replacement`}
+        primary: {type: boolean, description: 'the move includes a switchover, by default to `replacement`'}
         warnings: {type: array, items: {type: string}}
+        toStandby: {type: boolean, description: '`toStandby` is true if the switchover goes to the best standby, since lists of hosts lack `replacement`.'}
         wait: {$ref: '#/components/schemas/Wait', description: set if the switchover waits for the maintenance window}
         operation: {type: integer, description: 0 in the dry run of a new move}
     InstanceRef:
@@ -5669,7 +5671,7 @@ components:
         size: {type: integer, description: the limit of those connections; the pools of a database also have one together}
     Pooler:
       type: object
-      description: Pooler configures a cluster's PgBouncer processes. The zero value disables them. Otherwise all fields except `resources` and `parameters` are set.
+      description: Pooler configures a cluster's PgBouncer processes. The zero value disables them. Otherwise all fields except `resources`, `parameters` and `declaresDefault` are set.
       properties:
         primary: {type: boolean, description: provide ServicePooler}
         replica: {type: boolean, description: provide ServiceReplicaPooler}
@@ -5680,6 +5682,7 @@ components:
         maxDBConnections: {type: integer, description: 'per database, for all processes of a service'}
         resources: {$ref: '#/components/schemas/Resources', description: of each process}
         parameters: {type: object, additionalProperties: {type: string}, description: 'of PgBouncer, by name'}
+        declaresDefault: {type: boolean, description: '`declaresDefault` is true if the manifest itself sets maxDBConnections to 60, which then does not shrink.'}
     PoolerEndpoints:
       type: object
       description: PoolerEndpoints lists the PgBouncer processes in front of the primary or the standbys. Clients can use any.
