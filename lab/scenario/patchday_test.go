@@ -76,7 +76,8 @@ func newPatchDay(t *testing.T) *patchDay {
 	}
 	all := slices.Collect(maps.Values(d.manifests))
 	for clusters, _ := strconv.Atoi(os.Getenv("PGCTL_LAB_CLUSTERS")); len(all) < clusters; {
-		all = append(all, sized(fmt.Sprint("idle", len(all)), "2"))
+		// They reserve no storage, since the spare host must have room for all instances of a drained one.
+		all = append(all, strings.Replace(sized(fmt.Sprint("idle", len(all)), "2"), "  volume: {size: 1Gi}\n", "", 1))
 	}
 	d.mustRun("apply", "-f", d.write("all.yaml", strings.Join(all, "---\n")))
 
@@ -152,6 +153,7 @@ func (d *patchDay) checkRestartsAndScaling() {
 	})
 	d.wantOutput(d.mustRun("dsn", "pair", "--stable"), stable)
 
+	d.wantOutput(d.mustRun("restart", "pair", "--rolling", "--dry-run"), "there is no failover")
 	d.planned("rolling restarts", map[string]promise.Announced{"pair": once, "trio": once}, func() {
 		d.mustRun("restart", "pair", "--rolling", "--yes")
 		d.mustRun("restart", "trio", "--rolling", "--yes")
@@ -269,6 +271,9 @@ func (d *patchDay) checkDrainAndMove() {
 		}
 	}
 	d.waitHealthy()
+	if plan := d.mustRun("host", "drain", "h3", "--now", "--dry-run"); strings.Contains(plan, "cannot end") {
+		d.Fatalf("the hosts are too small:\n%s", plan)
+	}
 	d.planned("a drain", map[string]promise.Announced{"pair": once, "trio": once, "late": once}, func() {
 		d.mustRun("host", "drain", "h3", "--now", "--yes")
 	})
@@ -277,6 +282,16 @@ func (d *patchDay) checkDrainAndMove() {
 		d.mustRun("host", "undrain", "h3")
 		standby, _ := d.standbyOn("trio", "h4")
 		d.wantOutput(d.mustRun("instance", "move", standby, "--to-host", "h3", "--yes"), "the list of hosts changes")
+	})
+
+	// The standbys are now on hosts that the string has. A list of poolers cannot follow all these moves.
+	d.applications = slices.DeleteFunc(d.applications, func(a *application) bool { return a.name == "trio --pooler" })
+	d.planned("a move of a primary", map[string]promise.Announced{"trio": once}, func() {
+		trio := d.detailOf("trio")
+		primary := slices.IndexFunc(trio.Instances, func(i api.InstanceDetail) bool {
+			return i.Incarnation == trio.Leadership.Primary
+		})
+		d.wantOutput(d.mustRun("instance", "move", trio.Instances[primary].Name, "--to-host", "h4", "--yes"), "to a standby")
 	})
 }
 
