@@ -140,6 +140,7 @@ func (h *Check) conclude(status *api.ClusterStatus) {
 		status.Problems = append(status.Problems, p)
 	}
 	h.excuseReboot(status.Problems)
+	h.excuseMove(status.Problems)
 }
 
 func (h *Check) divergenceNotes() (notes []string) {
