@@ -122,3 +122,30 @@ func TestRestartAcrossDataCentersWarnsNobody(t *testing.T) {
 		t.Errorf("rule %+v, warnings %v", s.leadership.Rule, f.warnings)
 	}
 }
+
+// A daemon that has restarted, as in an upgrade of pgctl, sends heartbeats before it has opened all its instances.
+func TestStreamingStandbyOutlastsRestartOfItsDaemon(t *testing.T) {
+	for _, streams := range []bool{true, false} {
+		f := newFixture(t)
+		f.reportAllHealthy()
+		senders := []ha.WALSender{
+			{Incarnation: "bbbbbbbb", Epoch: 1, Streaming: true}, {Incarnation: "cccccccc", Epoch: 1, Streaming: streams},
+		}
+		stays := func(d time.Duration) bool {
+			for range d / ha.TickInterval {
+				f.heartbeat(0, ha.Report{Primary: true, Open: true, Senders: senders})
+				f.heartbeat(1, ha.Report{})
+				f.node.HandleHeartbeat("three", f.sequence, nil)
+				f.round()
+			}
+			return f.store.state.leadership.NextRule == nil
+		}
+
+		if got := stays(2 * ha.StandbyTimeout); got != streams {
+			t.Errorf("streams: %v; stays in the rule: %v", streams, got)
+		}
+		if stays(ha.HangTimeout) {
+			t.Errorf("streams: %v; it stays without an agent", streams)
+		}
+	}
+}

@@ -343,7 +343,9 @@ func syncCandidates(v View, primary *Member) (wanted []model.Incarnation, waitin
 // to the load of a busy host, and after the loss of one they would slow the failovers down.
 func removalCanWait(v *View, primary, m *Member) bool {
 	mayBeSlow := m.HostStatus.State == model.HostBusy || m.HostStatus.State == model.HostUnknown
-	return (v.MassFailover || mayBeSlow) && m.Age > StandbyTimeout && m.Age <= HangTimeout &&
+	_, streaming := v.sender(primary, m.Incarnation)
+	mayBeOpening := m.HostStatus.State == model.HostUp && streaming // a restarted daemon opens its instances in turn
+	return (v.MassFailover || mayBeSlow || mayBeOpening) && m.Age > StandbyTimeout && m.Age <= HangTimeout &&
 		primary.Report.CommitWait <= TickInterval
 }
 
