@@ -148,12 +148,14 @@ func (f *fleet) reboot(ctx context.Context, t *target, force bool) error {
 			return err
 		}
 		f.Progress("%s: the primary has left %s", cluster, name)
-	}
-	switched := slices.DeleteFunc(slices.Clone(before.Clusters), func(c api.ClusterStatus) bool {
-		return !slices.Contains(plan.Primaries[name], c.Name)
-	})
-	if err := f.awaitHealth(ctx, switched); err != nil {
-		return err
+
+		// The former primary now starts as a standby, which would prolong the next switchover.
+		switched := slices.DeleteFunc(slices.Clone(before.Clusters), func(c api.ClusterStatus) bool {
+			return c.Name != cluster
+		})
+		if err := f.awaitHealth(ctx, switched); err != nil {
+			return err
+		}
 	}
 	if err := f.checkSafeToStop(ctx, name, func(api.ClusterLoss) bool { return !force }); err != nil {
 		return err
