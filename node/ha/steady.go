@@ -257,7 +257,7 @@ func requestRule(v View, target model.SyncRule) Decision {
 	joint := JointRule(ElectionRule(&l), target)
 	next.NextRule, next.Joint = &target, &joint
 	severity := model.SeverityInfo
-	if target.Acks < l.EffectiveRule().Acks && !dropsOnlyLeaving(&v, target) {
+	if target.Acks < l.EffectiveRule().Acks && !dropsOnlyLeaving(&v, target) && !followsDeparture(&v, target) {
 		severity = model.SeverityWarning
 	}
 	d := commit(v, next, severity, model.EventRuleRequested, l.Primary,
@@ -280,6 +280,12 @@ func dropsOnlyLeaving(v *View, target model.SyncRule) (planned bool) {
 		planned = true
 	}
 	return planned
+}
+
+// followsDeparture reports whether target only asks for half of the remote standbys that a leaving one has left behind.
+func followsDeparture(v *View, target model.SyncRule) bool {
+	return v.Spec.CrossDataCenter && slices.Equal(target.Standbys, v.Leadership.EffectiveRule().Standbys) &&
+		slices.ContainsFunc(v.Members, func(m Member) bool { return m.Leaving })
 }
 
 func isCutOffFromStore(m *Member) bool { return m != nil && m.Report.StoreAge > StandbyTimeout }
@@ -339,7 +345,9 @@ func syncCandidates(v View, primary *Member) (wanted []model.Incarnation, waitin
 // to the load of a busy host, and after the loss of one they would slow the failovers down.
 func removalCanWait(v *View, primary, m *Member) bool {
 	mayBeSlow := m.HostStatus.State == model.HostBusy || m.HostStatus.State == model.HostUnknown
-	return (v.MassFailover || mayBeSlow) && m.Age > StandbyTimeout && m.Age <= HangTimeout &&
+	_, streaming := v.sender(primary, m.Incarnation)
+	mayBeOpening := m.HostStatus.State == model.HostUp && streaming // a restarted daemon opens its instances in turn
+	return (v.MassFailover || mayBeSlow || mayBeOpening) && m.Age > StandbyTimeout && m.Age <= HangTimeout &&
 		primary.Report.CommitWait <= TickInterval
 }
 
