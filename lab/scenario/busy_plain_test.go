@@ -12,13 +12,15 @@ import (
 )
 
 // plainUnitScript creates an instance that starts at boot, with TLS, passwords and the sizes of overloadManifest. Its
-// arguments are the port, the cluster, and the command that makes the data directory.
+// arguments are the port, the cluster, and the command that makes the data directory. Lock files must go, since
+// another instance may have their PID after a boot.
 const plainUnitScript = `set -e; cd /; export PGPORT=%d PGDATA=/var/lib/pgctl/%s PATH=/usr/lib/postgresql/15/bin:$PATH
 	install -d -o postgres -m 700 $PGDATA
 	setpriv --reuid postgres --regid postgres --init-groups sh -ec '%s'
 	cat >/etc/systemd/system/plain-postgres-$PGPORT.service <<-END
 	[Service]
 	User=postgres
+	ExecStartPre=rm -f $PGDATA/postmaster.pid /tmp/.s.PGSQL.$PGPORT.lock
 	ExecStart=$(command -v postgres) -D $PGDATA -p $PGPORT -h * -k /tmp -c shared_buffers=16MB -c ssl=on \
 		-c ssl_cert_file=/etc/ssl/certs/ssl-cert-snakeoil.pem -c ssl_key_file=/etc/ssl/private/ssl-cert-snakeoil.key \
 		-c "synchronous_standby_names=ANY 1 (*)"

@@ -22,7 +22,7 @@ func TestDumpStartsOnlyIfItsLocksFit(t *testing.T) {
 	end loop; end $$`))
 
 	err := n.CheckDumpLocks(c.ctx)
-	if !errors.Is(err, model.ErrPermanent) || !strings.Contains(err.Error(), "1500 tables of database postgres") {
+	if !errors.Is(err, model.ErrPermanent) || !strings.Contains(err.Error(), "1500 relations of database postgres") {
 		t.Errorf("CheckDumpLocks() = %v", err)
 	}
 }

@@ -98,7 +98,6 @@ func run(ctx context.Context, name string, p Command, output io.Writer, more ...
 
 func taskProperties(p Command, files [2]*os.File) []property {
 	return append(commandProperties(p),
-		set("Environment", p.Env),
 		set("StandardOutputFileDescriptor", dbus.UnixFD(files[0].Fd())),
 		set("StandardErrorFileDescriptor", dbus.UnixFD(files[1].Fd())),
 	)

@@ -6,7 +6,6 @@ import (
 	"math"
 	"os"
 	"strconv"
-	"strings"
 	"syscall"
 	"time"
 
@@ -74,8 +73,7 @@ func unitProperties(instance string, p Command, r model.Resources) []property {
 	all := append(commandProperties(p),
 		set("Description", "pgctl PostgreSQL instance "+instance),
 		// Make the OOM killer choose a backend rather than the postmaster.
-		set("Environment",
-			append([]string{"PG_OOM_ADJUST_FILE=/proc/self/oom_score_adj", "PG_OOM_ADJUST_VALUE=0"}, p.Env...)),
+		set("Environment", []string{"PG_OOM_ADJUST_FILE=/proc/self/oom_score_adj", "PG_OOM_ADJUST_VALUE=0"}),
 		set("OOMScoreAdjust", int32(-900)),
 		set("OOMPolicy", "continue"), // the postmaster handles a killed backend itself
 		set("After", []string{daemonUnit, "network.target"}),
@@ -97,7 +95,6 @@ func unitProperties(instance string, p Command, r model.Resources) []property {
 func jobProperties(instance string, p Command) []property {
 	properties := append(commandProperties(p),
 		set("Description", "pgctl initdb, base backup, rewind or upgrade of "+instance),
-		set("Environment", p.Env),
 		set("NoNewPrivileges", true),
 		set("RefuseManualStop", true), // needrestart would run the command again on half-written data
 	)
@@ -122,15 +119,12 @@ func lowPriority() []property {
 
 // commandProperties returns the properties that run p once in a unit that disappears afterwards.
 func commandProperties(p Command) []property {
-	command := []string{p.Path}
-	for _, arg := range p.Args {
-		command = append(command, strings.ReplaceAll(arg, "$", "$$")) // prevent variable expansion
-	}
-
+	command, env := commandLine(p)
 	all := []property{
 		set("Slice", "system.slice"), // in the template's default slice, all instances would share one CPU weight
 		set("Type", "exec"),
-		set("ExecStart", []execCommand{{Path: p.Path, Args: command}}),
+		set("ExecStart", []execCommand{{Path: command[0], Args: command}}),
+		set("Environment", env), // further such properties add to it
 		set("WorkingDirectory", p.Dir),
 		set("IgnoreOnIsolate", true), // the unit belongs to no target
 		set("CollectMode", "inactive-or-failed"),

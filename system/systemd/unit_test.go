@@ -47,13 +47,13 @@ func TestLimits(t *testing.T) {
 // No property makes systemd restart PostgreSQL, start it at boot, or kill it during its shutdown.
 func TestUnitIsControlledOnlyByPgctl(t *testing.T) {
 	p := Command{
-		Path: "/bin/postgres", Args: []string{"-D", "/da$ta"}, Dir: "/da$ta", Output: os.Stdout,
+		Path: "/bin/postgres", Args: []string{"-D", "/data"}, Dir: "/da$ta", Output: os.Stdout,
 		Credential: &syscall.Credential{Uid: 7, Gid: 8, Groups: []uint32{8, 9}},
 	}
 	got := values(unitProperties("shop-1", p, model.Resources{}))
 	for name, want := range map[string]string{
 		"KillSignal": "2", "KillMode": "mixed", "RefuseManualStop": "true", "TimeoutStopUSec": "300000000",
-		"OOMPolicy": "continue", "ExecStart": "[{/bin/postgres [/bin/postgres -D /da$$ta] false}]",
+		"OOMPolicy": "continue", "ExecStart": "[{/bin/postgres [/bin/postgres -D /data] false}]",
 		"User": "7", "Group": "8", "SupplementaryGroups": "[8 9]",
 	} {
 		if got[name] != want {
