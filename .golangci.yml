@@ -158,6 +158,7 @@ linters:
             - $gostd
             - github.com/pgctl/pgctl/internal
             - github.com/pgctl/pgctl/model
+            - github.com/pgctl/pgctl/node/budget
             - github.com/pgctl/pgctl/node/ha$
             - github.com/pgctl/pgctl/node/peer
             - github.com/pgctl/pgctl/node/rollout

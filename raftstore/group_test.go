@@ -414,3 +414,23 @@ func TestRoundTripIsCapped(t *testing.T) {
 		}
 	}
 }
+
+func TestTimeoutsFollowTheSchedulingDelay(t *testing.T) {
+	g := newGroup(t, 3, nil)
+	follower := g.stores[(g.leader()+1)%len(g.stores)]
+	usual := follower.HeartbeatTimeout()
+
+	for delay, want := range map[time.Duration]time.Duration{
+		0: usual, 4 * time.Millisecond: 2 * time.Second, time.Second: 3 * time.Second,
+	} {
+		follower.SetSchedulingDelay(delay)
+		if got := follower.HeartbeatTimeout(); got != want {
+			t.Errorf("with a delay of %s, the timeout is %s, want %s", delay, got, want)
+		}
+	}
+
+	follower.SetSchedulingDelay(4 * time.Millisecond)
+	eventually.True(t, "Raft to use the new timeout", func() bool {
+		return follower.raft.ReloadableConfig().HeartbeatTimeout == 2*time.Second
+	})
+}

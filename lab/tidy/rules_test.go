@@ -10,7 +10,7 @@ import (
 )
 
 // instanceControl is the code that decides about instances or acts on them.
-var instanceControl = []string{"node/*.go", "node/instance/", "postgres/", "system/"}
+var instanceControl = []string{"node/*.go", "node/budget/", "node/instance/", "postgres/", "system/"}
 
 var rules = []rule{
 	{

@@ -1,10 +1,10 @@
 package backend
 
 import (
-	"slices"
 	"cmp"
 	"context"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"

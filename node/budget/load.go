@@ -12,7 +12,7 @@ const (
 	// overloadShare is the waiting time, summed over the daemon's threads, from which a host is overloaded, as a share of
 	// the time that has passed. A few busy processes for each core do not delay a calm daemon nearly as much.
 	overloadShare = 0.75
-	// overloadLasts is how long a host counts as overloaded after such a sample: the timeouts that it has caused end later.
+	// overloadLasts is how long a host counts as overloaded after such a sample, since its timeouts end later.
 	overloadLasts = 5 * time.Second
 	// patience is the factor by which timeouts and intervals grow meanwhile.
 	patience = 5

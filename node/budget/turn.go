@@ -14,7 +14,7 @@ import (
 // Work is a kind of work that takes turns. The kinds are in the order of their urgency.
 type Work int
 
-// Kinds of Work. A turn waits for those of its own and of more urgent kinds, except that Change and Rejoin count as one.
+// Kinds of Work. A turn waits for those of its own and of more urgent kinds. Change and Rejoin count as one kind.
 const (
 	// Failover is whatever an instance does in a failover, and the start of one that has run since its host booted. It
 	// never waits, and holds back all work but Outage.

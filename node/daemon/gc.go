@@ -10,10 +10,10 @@ import (
 	"github.com/pgctl/pgctl/internal/clock"
 )
 
-// gcPercent returns the GOGC value that allows as much garbage as there is live heap, given in bytes, but at least about
-// 24 MiB and at most 96 MiB. It lies between 25 and 200. A daemon with little state then rarely collects, one with a
-// hundred instances does not spend a sixth of its time on that, and one with 10,000 clusters does not need twice its
-// live heap.
+// gcPercent returns the GOGC value that allows as much garbage as there is live heap, given in bytes, but at least
+// about 24 MiB and at most 96 MiB. It lies between 25 and 200. A daemon with little state then rarely collects, one
+// with a hundred instances does not spend a sixth of its time on that, and one with 10,000 clusters does not need twice
+// its live heap.
 func gcPercent(liveHeap uint64) int {
 	headroom := min(max(liveHeap, 24<<20), 96<<20)
 	return int(min(200, max(25, headroom*100/max(1, liveHeap))))

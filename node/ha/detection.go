@@ -172,8 +172,8 @@ func probers(v View, primary *Member) (ask []model.Incarnation) {
 	return ask
 }
 
-// needsProbe reports whether the primary is suspected. On an overloaded host, late reports and slow logins are normal, so
-// probes begin only in time for the longer timeouts.
+// needsProbe reports whether the primary is suspected. On an overloaded host, late reports and slow logins are normal,
+// so probes begin only in time for the longer timeouts.
 func needsProbe(primary *Member) bool {
 	r, state := &primary.Report, primary.HostStatus.State
 	failingFor := r.HealthCheckAge - r.StarvedFor

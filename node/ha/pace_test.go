@@ -71,6 +71,7 @@ func TestNeedsLogin(t *testing.T) {
 	waiting := ha.Observation{PostgresStatus: ha.PostgresStatus{Primary: true, CommitWait: ha.CheckInterval}}
 	silent := ha.Observation{Unresponsive: true}
 	overloaded := ha.LoginCause{Overloaded: true, SinceLast: ha.CheckInterval}
+	later := ha.LoginCause{Overloaded: true, SinceLast: ha.LoginInterval / 2}
 
 	for name, c := range map[string]struct {
 		o     ha.Observation
@@ -83,7 +84,7 @@ func TestNeedsLogin(t *testing.T) {
 		"waiting commit":                {waiting, steady, ha.LoginCause{}, true},
 		"waiting commit, overloaded":    {waiting, steady, overloaded, false},
 		"silent primary, overloaded":    {silent, steady, overloaded, false},
-		"silent primary, after a while": {silent, steady, ha.LoginCause{Overloaded: true, SinceLast: ha.LoginInterval / 2}, true},
+		"silent primary, after a while": {silent, steady, later, true},
 		"silent standby":                {silent, following, ha.LoginCause{Due: true}, false},
 		"silent in an election":         {silent, election, overloaded, true},
 		"primary in an election":        {primary, election, overloaded, true},

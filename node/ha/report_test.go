@@ -274,3 +274,21 @@ func TestReportNamesRunningJob(t *testing.T) {
 		t.Errorf("Detail = %q, want %q", r.Detail, want)
 	}
 }
+
+// The step forgets the position that has passed the comparison before it records that the instance is no longer cold.
+func TestStartingPrimaryAsksForNoFurtherComparison(t *testing.T) {
+	v := ha.InstanceView{
+		Self:       model.Instance{Incarnation: "aaaaaaaa"},
+		Leadership: model.Leadership{Phase: model.Steady, Primary: "aaaaaaaa"},
+		Local:      ha.Local{Cold: true},
+		Postgres:   ha.PostgresStatus{State: ha.Down},
+	}
+	if !ha.NewReport(v, ha.Observation{}, ha.Activity{}).AwaitsComparison {
+		t.Fatal("a cold primary asks for no comparison")
+	}
+
+	v.Postgres.Busy = string(ha.Start)
+	if ha.NewReport(v, ha.Observation{}, ha.Activity{Step: &ha.Step{Action: ha.Start}}).AwaitsComparison {
+		t.Error("it asks for another during its start")
+	}
+}

@@ -109,10 +109,7 @@ func (t *ClusterTracker) Observe(v *View, now time.Duration) {
 			p.flushedAt = min(p.flushedAt+elapsed, now)
 		}
 		p.observe(member, primary, l.Epoch, now)
-		p.observeColdStart(member, newPhase, now)
-		if member.awaitsCPU(now-p.stateSince) && (l.Phase != model.Steady || member == primary) {
-			p.progressAt = now // a steady cluster does without such a standby
-		}
+		p.observeColdStart(member, newPhase, l.Phase != model.Steady || member == primary, now)
 		member.HighWater = p.updateHighWater(&l, member)
 		if catchUp != t.catchUp && catchUp.Incarnation == member.Incarnation {
 			p.progressAt = now // a new catch-up gets the full timeout
@@ -176,9 +173,12 @@ func (p *memberTracker) observe(member, primary *Member, epoch model.Epoch, now 
 }
 
 // observeColdStart maintains Member.AskingFor. It also gives a cold member the full timeout when it returns, and when a
-// new phase lets it start.
-func (p *memberTracker) observeColdStart(m *Member, newPhase bool, now time.Duration) {
+// new phase lets it start. If the cluster needs the member, its wait for a CPU is progress too.
+func (p *memberTracker) observeColdStart(m *Member, newPhase, needed bool, now time.Duration) {
 	r := &m.Report
+	if needed && m.awaitsCPU(now-p.stateSince) {
+		p.progressAt = now
+	}
 	if r.Cold && (p.silent && m.inContact() || newPhase && r.State == Down && r.Stored.Known()) {
 		p.progressAt = now
 	}

@@ -296,3 +296,39 @@ func TestRolledBackPrimaryIsNotRecruited(t *testing.T) {
 		}
 	}
 }
+
+func TestWaitingToStartIsProgressWhereTheClusterWaitsToo(t *testing.T) {
+	for name, c := range map[string]struct {
+		phase  model.Phase
+		report ha.Report
+		after  time.Duration
+		idle   bool
+	}{
+		"queued in an election":      {model.Recruiting, ha.Report{State: ha.Down, Queued: true}, time.Hour, false},
+		"down in an election":        {model.Recruiting, ha.Report{State: ha.Down}, 20 * second, true},
+		"queued in a steady cluster": {model.Steady, ha.Report{State: ha.Down, Queued: true}, 20 * second, true},
+		"slow start":                 {model.Recruiting, ha.Report{State: ha.Starting, Overloaded: true}, 20 * second, false},
+		"endless start":              {model.Recruiting, ha.Report{State: ha.Starting, Overloaded: true}, time.Minute, true},
+	} {
+		r := newTrackerFixture()
+		r.view.Leadership.Phase = c.phase
+		c.report.Incarnation = "bbbbbbbb"
+		r.view.Members[1].Report = c.report
+		r.observe(0)
+		if idleFor := r.observe(c.after).IdleFor; (idleFor > ha.ProgressTimeout) != c.idle {
+			t.Errorf("%s: idle for %s", name, idleFor)
+		}
+	}
+}
+
+func TestOverloadedHostGetsNoVerdictOnItsLink(t *testing.T) {
+	for _, overloaded := range []bool{false, true} {
+		h := ha.NewHeartbeatTracker()
+		h.Tick(startTime)
+		h.Record("one", 1, []ha.Report{{Instance: "shop-0", Overloaded: overloaded}})
+		h.RecordLinkTest("one", []string{"two", "three"})
+		if s := h.Host("one"); s.Overloaded != overloaded || s.LinkIsFaulty() == overloaded {
+			t.Errorf("overloaded %t: the status is %+v", overloaded, s)
+		}
+	}
+}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/budget"
 	"github.com/pgctl/pgctl/raftstore/fsm"
 )
 
@@ -194,6 +195,29 @@ func TestStepRemembers(t *testing.T) {
 		}
 		if want := []string{"1@1s", "2@3s", "3@13s", "1@1m18s"}; !slices.Equal(got, want) {
 			t.Errorf("calls %q, want %q", got, want)
+		}
+	})
+}
+
+func TestRoutineControllerWaitsForTheStartsOfItsHost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := startBench(t, Controller{
+			Routine: true, Reconcile: func(context.Context, Key) (time.Duration, error) { return 0, nil },
+		})
+		synctest.Wait()
+		host := budget.New(2, func() time.Duration { return time.Hour })
+		b.runtime.Budget = host
+		host.Ask(budget.Outage, "a", nil)
+		start := host.Ask(budget.Outage, "b", nil)
+
+		b.set(map[string]uint64{"shop": 1}, time.Minute)
+		if runs := b.runtime.Stats()[""].Runs; runs > 0 {
+			t.Fatal("it has run before the starts")
+		}
+		start.Done()
+		synctest.Wait()
+		if runs := b.runtime.Stats()[""].Runs; runs != 1 {
+			t.Errorf("it has run %d times after a start has ended", runs)
 		}
 	})
 }

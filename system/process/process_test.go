@@ -177,3 +177,18 @@ func FuzzStat(f *testing.F) {
 	f.Add("42 (a) b)) S 1 42 42 0 -1 4194560 1 0 0 0 0 0 0 0 20 0 1 0 777 1 1")
 	f.Fuzz(func(_ *testing.T, line string) { _, _ = parseStat(line) })
 }
+
+// Whoever has started a child waits for it, and would get ECHILD instead of its result.
+func TestLookingAtAnExitedChildDoesNotReapIt(t *testing.T) {
+	cmd := exec.CommandContext(t.Context(), "true")
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+
+	pid := cmd.Process.Pid
+	started := StartTime(pid)
+	eventually.True(t, "its exit", func() bool { return !Local{}.Alive(pid, started) })
+	if err := cmd.Wait(); err != nil {
+		t.Error(err)
+	}
+}

@@ -5,9 +5,10 @@ import (
 	"strings"
 )
 
-// A daemon-reload, as packages cause it, makes systemd read a transient unit from its file again. There, systemd 252 has
-// escaped each $ and ; in ExecStart, and does not undo that. A unit that has yet to start would then run another command;
-// see lab/findings/systemd-reload-corrupts-transient-command.sh. The environment survives, so it carries such a command.
+// A daemon-reload, as packages cause it, makes systemd read a transient unit from its file again. There, systemd 252
+// has escaped each $ and ; in ExecStart, and does not undo that. A unit that has yet to start would then run another
+// command; see lab/findings/systemd-reload-corrupts-transient-command.sh. The environment survives a reload, so it
+// carries a command with those characters.
 const (
 	fragileCharacters = "$;"
 	commandVariable   = "PGCTL_COMMAND"
