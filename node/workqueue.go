@@ -48,7 +48,7 @@ type workQueue struct {
 	backlog           []string                 // active clusters not yet evaluated in the current pass
 	deferred          map[string]bool          // clusters that are due as soon as their proposal has ended
 	nextPassAt        time.Duration            // node clock time
-	nextSweepAt       time.Duration            // node clock time
+	nextSweepAt       time.Duration            // observer time
 	failingOver       map[string]time.Duration // node clock time at which a cluster was first seen between two primaries
 	massFailoverUntil time.Duration            // node clock time
 }
@@ -134,7 +134,7 @@ func (c *controller) dueClusters(state State) map[string]bool {
 		due[name] = true
 	}
 
-	q.sweep(due, c.node.Clock())
+	q.sweep(due, c.node.Observer.now())
 	return due
 }
 

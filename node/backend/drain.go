@@ -83,14 +83,14 @@ func (h *handlers) planDrain(
 
 func (h *handlers) planDeparture(ctx context.Context, state *fsm.State, i model.Instance, to []string) []string {
 	c, _ := state.Cluster(i.Cluster)
-	subject := i.Name
+	destination := ""
 	if len(to) > 0 {
-		subject += " to " + strings.Join(to, " or ")
+		destination = " to " + strings.Join(to, " or ")
 	}
 
-	line := "move standby " + subject
+	line := "move standby " + i.Name + destination
 	if primary, _ := state.Primary(c.Name); primary.Name == i.Name {
-		line = "move primary " + subject + " with a switchover"
+		line = "move primary " + i.Name + destination + " as a standby, after a switchover"
 		if wait := state.Maintenance().SwitchoverWait(&c, time.Now()); wait != nil {
 			line += ", which " + wait.Message
 		}

@@ -148,7 +148,7 @@ func NewReport(v InstanceView, obs Observation, activity Activity) Report {
 	if r.State != Running {
 		r.LastError = activity.LastError
 	}
-	expected := restartsInPlace(&v) || v.IsBeingCompared() || v.passedComparison()
+	expected := restartsInPlace(&v) || v.IsBeingCompared() || v.passedComparison() || activity.Queued != ""
 	if obs.State == Down && obs.Crashed && !restarting(v, activity) && !expected && r.Failure == "" {
 		r.Failure = "PostgreSQL exited unexpectedly"
 	}

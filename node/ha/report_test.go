@@ -292,3 +292,15 @@ func TestStartingPrimaryAsksForNoFurtherComparison(t *testing.T) {
 		t.Error("it asks for another during its start")
 	}
 }
+
+// The status would call it unfit for an election, and advise a failover that loses data.
+func TestInstanceThatWaitsToStartHasNotFailed(t *testing.T) {
+	v := ha.InstanceView{Leadership: model.Leadership{Phase: model.Recruiting}}
+	obs := ha.Observation{PostgresStatus: ha.PostgresStatus{State: ha.Down, Crashed: true}}
+	if r := ha.NewReport(v, obs, ha.Activity{}); r.Failure == "" {
+		t.Fatal("a crash is no failure")
+	}
+	if r := ha.NewReport(v, obs, ha.Activity{Queued: "waiting for its turn"}); r.Failure != "" {
+		t.Errorf("it has failed: %s", r.Failure)
+	}
+}

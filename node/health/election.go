@@ -241,7 +241,7 @@ func (h *Check) failure(i *model.Instance) (string, bool) {
 	case live.Problem != "":
 		return live.Problem, true
 	case live.State == api.StateFailed || live.State == api.StateStopped:
-		return cmp.Or(live.LastError, "PostgreSQL state: "+string(live.State)), true
+		return cmp.Or(live.LastError, live.Activity, "PostgreSQL state: "+string(live.State)), true
 	}
 	return "", false
 }

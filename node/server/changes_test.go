@@ -78,7 +78,7 @@ func TestDryRunsLeaveTheStoreAlone(t *testing.T) {
 		{"POST /clusters/shop/failover", `{"to":"shop-2"}`, 422, "is healthy"},
 		{"POST /clusters/shop/maintenance", `{"action":"restart"}`, 200, `shop-3","restart primary shop-1 in place"`},
 		{"POST /clusters/shop/scrubs", "", 200, `"changed":true`},
-		{"POST /hosts/db1/drain", "", 200, "move primary shop-1"},
+		{"POST /hosts/db1/drain", "", 200, "the drain cannot end, because shop-1 stays"},
 		{"POST /keys/secret/rotate", "", 200, `"changed":true`},
 		{"PUT /settings/custom.n", "1", 200, `"changed":true`},
 		{"PUT /snapshot", snapshot, 200, `"changed":true`},
