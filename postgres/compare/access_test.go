@@ -68,7 +68,11 @@ func TestReplacedSequenceRunsNoCode(t *testing.T) {
 		"table": "create table unused (last_value int, is_called bool); create index on unused ((last_value + who('plan')))",
 	} {
 		pg.SQL("create sequence unused", asOwner)
-		listed, err := session.Structs[sequence](t.Context(), conn, sequencesSQL)
+		oids, err := session.Column[uint32](t.Context(), conn, "select 'unused'::regclass::oid")
+		if err != nil {
+			t.Fatal(err)
+		}
+		listed, err := session.Structs[sequence](t.Context(), conn, sequencesSQL, oids)
 		if err != nil || len(listed) != 1 {
 			t.Fatal(listed, err)
 		}
