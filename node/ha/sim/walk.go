@@ -279,6 +279,7 @@ func (w *World) unrecoverableReason() string {
 // A lagging candidate must catch up from one of the most advanced instances, which must therefore accept
 // replication connections. If the candidate has diverged, that instance must also be promotable, because only
 // a primary can be the source of a rewind. Neither matters if there is a quorum without the broken host.
+// A cold instance is no part of such a quorum: it may have been reverted, so it must not be behind any copy.
 func (w *World) noCandidateReason() string {
 	l := w.raft.latest().leadership
 	rank := func(h int) model.Position {
@@ -291,7 +292,7 @@ func (w *World) noCandidateReason() string {
 		if !w.intact(h) {
 			continue
 		}
-		others[w.hosts[h].pg.incarnation] = w.broken != h+1
+		others[w.hosts[h].pg.incarnation] = w.broken != h+1 && !w.hosts[h].disk.local.Cold
 		stuck := w.Permanent == StuckPromotion || w.Permanent == NoWALSenders && w.leastAcks(w.raft.latest()) > 0 ||
 			w.Permanent == PermanentDiskFull && w.hosts[h].pg.needsWAL()
 		if w.NoFailover != h+1 && !(stuck && w.broken == h+1) {
