@@ -315,6 +315,16 @@ type Settings struct {
 	Settings []SettingEntry `json:"settings"` // sorted by key
 }
 
+// Value returns the JSON text of a setting, or "" if it is not set.
+func (s Settings) Value(key string) string {
+	for _, entry := range s.Settings {
+		if entry.Key == key {
+			return string(entry.Value)
+		}
+	}
+	return ""
+}
+
 // SettingEntry is an installation-wide setting with the index of its last change.
 type SettingEntry struct {
 	Key      string          `json:"key"`

@@ -2,11 +2,13 @@ package fleet
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/names"
 )
 
 // RebootPlan describes what Reboot will do.
@@ -48,6 +50,11 @@ func (f *fleet) planReboot(ctx context.Context, hosts []string) (RebootPlan, err
 		Hosts: hosts, Primaries: map[string][]string{}, Stops: map[string][]RebootStop{},
 		Unlogged: map[string]model.UnloggedTables{},
 	}
+	settings, err := f.api.Settings(ctx)
+	if err != nil {
+		return plan, err
+	}
+
 	for _, host := range hosts {
 		loss, err := f.lossOf(ctx, host)
 		if err != nil {
@@ -57,7 +64,7 @@ func (f *fleet) planReboot(ctx context.Context, hosts []string) (RebootPlan, err
 		for _, c := range loss.Clusters {
 			reason := c.Reason
 			if c.LosesPrimary {
-				reason, err = f.planSwitchover(ctx, &plan, host, c)
+				reason, err = f.planSwitchover(ctx, &plan, host, c, settings)
 			}
 			if err != nil {
 				return plan, err
@@ -72,7 +79,9 @@ func (f *fleet) planReboot(ctx context.Context, hosts []string) (RebootPlan, err
 
 // planSwitchover adds the switchover of a cluster to plan, if it is possible. It returns why the cluster would stop all
 // the same, or "".
-func (f *fleet) planSwitchover(ctx context.Context, plan *RebootPlan, host string, c api.ClusterLoss) (string, error) {
+func (f *fleet) planSwitchover(
+	ctx context.Context, plan *RebootPlan, host string, c api.ClusterLoss, settings api.Settings,
+) (string, error) {
 	detail, err := f.api.Cluster(ctx, c.Name, client.ReadOptions{})
 	if err != nil {
 		return "", err
@@ -92,8 +101,23 @@ func (f *fleet) planSwitchover(ctx context.Context, plan *RebootPlan, host strin
 	if out.Unlogged.AtRisk() {
 		plan.Unlogged[c.Name] = out.Unlogged
 	}
-	if spec := &detail.Cluster.Spec; spec.Durability.Strict || spec.HasFloor() { // the next primary waits for the host
+	needsStandby := detail.Cluster.Spec.Durability.Strict || detail.Cluster.Spec.HasFloor()
+	if needsStandby && c.Reason != "" { // the next primary waits for the host
 		return c.Reason, nil
 	}
-	return "", nil
+	return unlistedSuccessor(&detail, settings), nil
+}
+
+// unlistedSuccessor returns why applications may not find the primary of a cluster after a switchover, or "".
+func unlistedSuccessor(c *api.ClusterDetail, settings api.Settings) string {
+	l := c.Leadership
+	if l == nil || names.HasStableAddress(&c.Cluster, settings.Value) {
+		return ""
+	}
+	isListedStandby := func(i api.InstanceDetail) bool { return i.Incarnation != l.Primary && !i.IsNewcomer(l) }
+	if slices.ContainsFunc(c.Instances, isListedStandby) {
+		return ""
+	}
+	return "its standbys were added later, so applications with an older list of hosts lose the primary for good; " +
+		"give them a new string from pgctl dsn " + c.Cluster.Name + ", and switch over once"
 }
