@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"regexp"
 	"slices"
 	"strconv"
 	"sync"
@@ -304,10 +305,8 @@ func (r cpuReading) since(earlier cpuReading) string {
 // countSince returns the number of lines that match pattern in the logs of all daemons.
 func (b *busyHosts) countSince(since time.Time, pattern string) (sum int) {
 	for _, h := range b.lab.Hosts() {
-		script := fmt.Sprintf("journalctl -u pgctl -o cat --since @%d | grep -c '%s' || true", since.Unix(), pattern)
-		n, err := strconv.Atoi(b.shell(h, script))
-		b.must(err)
-		sum += n
+		log := b.shell(h, fmt.Sprintf("journalctl -u pgctl -o cat --since @%d", since.Unix()))
+		sum += len(regexp.MustCompile(pattern).FindAllString(log, -1))
 	}
 	return sum
 }
