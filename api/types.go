@@ -86,6 +86,8 @@ type ChangeResult struct {
 	Message string `json:"message"`
 	// Plan has, in a dry run, what the caller cannot tell from its request, such as which standby would be promoted.
 	Plan []string `json:"plan,omitempty"`
+	// Successor is, in the dry run of a switchover or failover, the instance that would take over, if that is known.
+	Successor string `json:"successor,omitempty"`
 	// Unlogged has, in the dry run of a switchover, the tables that it would empty.
 	Unlogged model.UnloggedTables `json:"unlogged,omitzero"`
 	// HostsInUse are the hosts that a revocation with ?cascade=true has left alone, because they have instances or

@@ -79,14 +79,19 @@ const (
 	restartTurn = 2 * time.Minute
 )
 
-// hostWait returns a Wait if a host of a cluster has as many rolling restarts as its cores allow. More would prolong
-// each other's switchovers. A host that does not report its cores has no limit.
+// HasTurnBeside reports whether the cores of h allow one more planned switchover, while running other clusters have
+// their turn. More would prolong each other. A host that does not report its cores has no limit.
+func (h *Host) HasTurnBeside(running int) bool {
+	return h.Capacity == nil || int64(running) < max(h.Capacity.CPU/millicoresPerRestart, 1)
+}
+
+// hostWait returns a Wait if a host of a cluster has as many rolling restarts as its cores allow.
 func (m Maintenance) hostWait(cluster string, now time.Time) *Wait {
 	if m.HostsOf == nil {
 		return nil
 	}
 
-	restarts := map[string]int64{} // by host
+	restarts := map[string]int{} // by host
 	for _, r := range m.Rollouts {
 		if r.Work != WorkRestart || !r.Running || r.Failure != "" || now.Sub(r.Started).Abs() >= restartTurn {
 			continue
@@ -97,7 +102,7 @@ func (m Maintenance) hostWait(cluster string, now time.Time) *Wait {
 	}
 
 	for _, h := range m.HostsOf(cluster) {
-		if h.Capacity != nil && restarts[h.Name] >= max(h.Capacity.CPU/millicoresPerRestart, 1) {
+		if !h.HasTurnBeside(restarts[h.Name]) {
 			return &Wait{For: WaitWorkers, Message: "waits for its turn on host " + h.Name}
 		}
 	}

@@ -31,6 +31,7 @@ func (c *controller) assign(
 
 	settled, leaving := assignmentStatus(state, cluster, instances, hasLeadership)
 	if settled {
+		delete(c.vacating, cluster.Name)
 		return nil
 	}
 	if removed := c.removable(l, leaving); len(removed) > 0 {
@@ -71,11 +72,8 @@ func (c *controller) assign(
 		return nil // its repair switches over, once the successor has passed a scrub
 	case plan.Switchover && len(leaving) == 0 && c.waitsForWindow(state, &cluster):
 		return nil // a primary that was elected while it was being removed does not wait
-	case plan.Switchover && c.node.Clock()-c.switchoverAt[cluster.Name] >= switchoverRetryInterval:
-		c.switchoverAt[cluster.Name] = c.node.Clock()
-		c.vacatePrimary(ctx, l, chooseSuccessor(state, &cluster, l, instances))
-		return nil
 	case plan.Switchover:
+		c.vacatePrimary(ctx, state, &cluster, l, instances)
 		return nil // no standby has taken over yet; keep managing the cluster as usual
 	case !hasLeadership && len(instances) > 0:
 		return c.bootstrap(cluster, instances)
@@ -215,25 +213,6 @@ func (c *controller) warnOrphanedTags(cluster model.Cluster, instances []model.I
 		}
 	}
 }
-
-// vacatePrimary warms the successor in the background, and then requests the switchover unless the primary has changed.
-func (c *controller) vacatePrimary(ctx context.Context, l model.Leadership, to model.Incarnation) {
-	key := "warm-up " + l.Cluster
-	if !c.isFree(key) {
-		return
-	}
-
-	c.runAsync(ctx, WarmUpTimeout, key, func(ctx context.Context) error {
-		c.node.warmUp(ctx, l.Cluster, to)
-		if now, _ := c.node.Store.State().Leadership(l.Cluster); now.Epoch == l.Epoch {
-			c.requestSwitchoverTo(l.Cluster, to, "removing the primary from its host requires a switchover")
-		}
-		return nil
-	})
-}
-
-// switchoverRetryInterval is the time between attempts to switch over from a primary that is being removed.
-const switchoverRetryInterval = 10 * time.Second
 
 // retentionCommitInterval is how often elapsed retention time is committed. A change of Raft leader extends
 // the retention by at most this much.

@@ -25,8 +25,8 @@ type controller struct {
 	electedAt    time.Duration // observer time at which this server became Raft leader
 	nextRound    time.Duration // delay until the next round, at most one tick
 	retention    map[string]retentionTimer
-	checkpointAt map[string]time.Duration // node clock time of the last checkpoint for a rolling restart
-	switchoverAt map[string]time.Duration // node clock time of the last switchover request for a removal
+	preparations map[string]preparation
+	vacating     map[string]vacating
 	stepTimers   map[string]stepTimer
 	asides       map[string]aside
 	drains       map[string]drainPlan     // by host
@@ -71,8 +71,8 @@ func newController(n *Node) *controller {
 		asides:       map[string]aside{},
 		drains:       map[string]drainPlan{},
 		unplaced:     map[string]shortage{},
-		switchoverAt: map[string]time.Duration{},
-		checkpointAt: map[string]time.Duration{},
+		vacating:     map[string]vacating{},
+		preparations: map[string]preparation{},
 		electedAt:    n.Observer.now(),
 	}
 }

@@ -40,7 +40,7 @@ func newPauseFixture(t *testing.T) (i *fixture, poolers busyPoolers, round func(
 	i.node.Peers = poolers
 	i.store.state.cluster.Spec.Pooler = model.Pooler{Primary: true, Instances: 1, Mode: model.PoolTransaction}
 	i.reportStreaming()
-	i.c.requestSwitchoverTo("shop", "", "test")
+	i.node.enqueue("shop", vacateSwitchover(""))
 	i.round() // probes the port of the target
 	i.reportStreaming()
 	i.round() // examines the unlogged tables

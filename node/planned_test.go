@@ -146,6 +146,38 @@ func TestDrainSwitchesOverInWindow(t *testing.T) {
 	}
 }
 
+func TestSwitchoversOfDrainTakeTurns(t *testing.T) {
+	for name, c := range map[string]struct {
+		millicores int64
+		other      vacating
+		waits      bool
+	}{
+		"two cores":        {2000, vacating{hosts: []string{"one"}, began: boot + time.Minute}, true},
+		"four cores":       {4000, vacating{hosts: []string{"one"}, began: boot + time.Minute}, false},
+		"no common host":   {2000, vacating{hosts: []string{"four"}, began: boot + time.Minute}, false},
+		"other one is old": {2000, vacating{hosts: []string{"one"}, began: boot + time.Minute - vacateTurn}, false},
+	} {
+		f := newWindowFixture(t)
+		f.pending = [3]bool{}
+		f.store.state.cluster.Spec.MaintenanceWindows = nil
+		f.store.state.cluster.Spec.Instances = 2
+		f.store.state.hosts[0].Drained = true
+		f.store.state.hosts[0].Capacity = &model.Capacity{CPU: c.millicores}
+		f.elapsed = time.Minute
+		f.c.vacating["other"] = c.other
+
+		begun := func() bool { return f.store.state.leadership.Switchover != nil }
+		if f.run(5); begun() == c.waits {
+			t.Errorf("%s: the switchover has begun: %t", name, begun())
+		}
+		if delete(f.c.vacating, "other"); c.waits {
+			if f.run(4); !begun() {
+				t.Errorf("%s: the switchover did not get its turn", name)
+			}
+		}
+	}
+}
+
 func TestWaiverForSwitchoverDoesNotStartUpgrade(t *testing.T) {
 	for only, want := range map[model.Work]bool{model.WorkRestart: false, model.WorkUpgrade: true, "": true} {
 		f := newWindowFixture(t)

@@ -100,7 +100,7 @@ func TestSwitchoverWaitsForWarmUp(t *testing.T) {
 			case "rolling restart":
 				i.c.takeRestartStep(t.Context(), cluster, nil, l, rollout.Step{Kind: rollout.Switchover}, "")
 			case "drain":
-				i.c.vacatePrimary(t.Context(), l, "")
+				i.c.vacatePrimary(t.Context(), i.store.State(), &cluster, l, nil)
 			default:
 				change := LeaderChange{Cluster: "shop", Failover: kind == "failover"}
 				go func() { _ = i.node.RequestLeaderChange(t.Context(), change) }()

@@ -171,7 +171,7 @@ func (p restartPlan) excludeNewcomers(
 	state State, cluster *model.Cluster, instances []model.Instance, l *model.Leadership,
 ) (found bool) {
 	for n := range instances {
-		if instances[n].IsNewcomer(l) && !names.HasStableAddress(cluster, state.SettingValue) {
+		if names.MayBeUnlisted(cluster, &instances[n], l, state.SettingValue) {
 			p.members[n].Promotable = false
 			found = true
 		}
@@ -295,19 +295,7 @@ func (c *controller) takeRestartStep(
 			return c.restart(ctx, instances, next.Instance, "changed parameters require a restart")
 		})
 	case rollout.Switchover:
-		now := c.node.Clock()
-		switch last, tried := c.checkpointAt[cluster.Name]; {
-		case !c.isFree(checkpointKey(cluster.Name)): // wait for the running checkpoint
-		case tried && now-last < time.Minute: // retry without another checkpoint, which would only generate WAL
-			c.requestRestartSwitchover(cluster.Name, to)
-		default:
-			c.checkpointAt[cluster.Name] = now
-			c.afterCheckpoint(ctx, l, instances, to, func(err error) {
-				if err == nil {
-					c.requestRestartSwitchover(cluster.Name, to)
-				}
-			})
-		}
+		c.switchOver(ctx, l, instances, restartSwitchover(to))
 	case rollout.Nothing:
 	}
 }
@@ -321,33 +309,6 @@ func joiningRule(v ha.View, m ha.Member) bool {
 	return m.Incarnation != l.Primary && !l.Rule.HasStandby(m.Incarnation) && !m.Leaving && !m.Tags.AsyncOnly() &&
 		!m.Report.DiskFull && !m.Report.ReplayPaused && m.Report.PortError == "" &&
 		(!v.Spec.CrossDataCenter || !besidePrimary)
-}
-
-// checkpointKey returns the runAsync key of a cluster's checkpoint. It differs from the cluster's own key so
-// that a checkpoint does not block failover.
-func checkpointKey(cluster string) string { return "checkpoint " + cluster }
-
-// afterCheckpoint runs Node.warmUp and Node.checkpoint in the background, and passes the result to then.
-func (c *controller) afterCheckpoint(
-	ctx context.Context, l model.Leadership, instances []model.Instance, to model.Incarnation, then func(err error),
-) {
-	c.runAsync(ctx, WarmUpTimeout+requestTimeout, checkpointKey(l.Cluster), func(ctx context.Context) error {
-		c.node.warmUp(ctx, l.Cluster, to)
-		then(c.node.checkpoint(ctx, l, instances))
-		return nil
-	})
-}
-
-// requestRestartSwitchover is like requestSwitchoverTo for a rolling restart, which can do without a switchover.
-func (c *controller) requestRestartSwitchover(cluster string, to model.Incarnation) {
-	request := ha.Request{To: to, Reason: "switchover for a rolling restart"}
-	c.node.enqueue(cluster, &pendingRequest{request: request, result: make(chan error, 1), keepUnlogged: true})
-}
-
-// requestSwitchoverTo queues a switchover; "" selects the best standby. It does nothing if another request is pending;
-// a later round retries.
-func (c *controller) requestSwitchoverTo(cluster string, to model.Incarnation, reason string) {
-	c.node.enqueue(cluster, &pendingRequest{request: ha.Request{To: to, Reason: reason}, result: make(chan error, 1)})
 }
 
 // restart has an instance restart. reason is given unless somebody has requested that.

@@ -40,9 +40,9 @@ func TestRestartSwitchesOverOnlyIfNoUnloggedTableHasRows(t *testing.T) {
 		i.node.Peers = c.primary
 		i.store.state.cluster.Spec.DisposableUnloggedTables = c.disposable
 		if c.asked {
-			i.c.requestSwitchoverTo("shop", "", "test")
+			i.node.enqueue("shop", vacateSwitchover(""))
 		} else {
-			i.c.requestRestartSwitchover("shop", "")
+			i.node.enqueue("shop", restartSwitchover(""))
 		}
 		for range 4 {
 			i.reportStreaming()

@@ -198,6 +198,8 @@ func (c *controller) refreshClusters(state State) {
 			delete(c.choices, name)
 			delete(c.stepTimers, name)
 			delete(c.asides, name)
+			delete(c.preparations, name)
+			delete(c.vacating, name)
 			delete(c.unplaced, name)
 		}
 	}

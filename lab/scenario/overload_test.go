@@ -7,8 +7,8 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -370,9 +370,7 @@ func (o *overload) shell(h hosts.Host, script string) string {
 
 // countLog returns the number of lines that match pattern in the daemon's log since the host booted.
 func (o *overload) countLog(h hosts.Host, pattern string) int {
-	n, err := strconv.Atoi(o.shell(h, "journalctl -b -u pgctl -o cat | grep -c '"+pattern+"' || true"))
-	o.must(err)
-	return n
+	return len(regexp.MustCompile(pattern).FindAllString(o.shell(h, "journalctl -b -u pgctl -o cat"), -1))
 }
 
 func (o *overload) expectNoKill(h hosts.Host) {

@@ -165,6 +165,19 @@ func (d *patchDay) checkRestartsAndScaling() {
 	d.planned("scaling with a restart", map[string]promise.Announced{"solo": once}, func() {
 		d.mustRun("apply", "-f", d.write("solo.yaml", grown), "--yes")
 	})
+	d.wantOutput(d.mustRun("restart", "solo", "--rolling", "--dry-run"), "restart primary solo-0 in place")
+	d.planned("a restart beside a later standby", map[string]promise.Announced{"solo": once}, func() {
+		d.mustRun("restart", "solo", "--rolling", "--yes")
+	})
+	d.wantOutput(d.mustRun("history", "solo"), "planned restart of solo-0", "requested by an operator")
+	d.planned("a reboot that would leave the list of hosts", nil, func() {
+		primary := d.detailOf("solo").Instances[0]
+		out, err := d.runSSH("host", "reboot", primary.Host, "--now")
+		if d.wantOutput(out, "solo-1 would take over, which was added later"); err == nil {
+			d.Fatal("the plan was not refused")
+		}
+	})
+
 	d.planned("scaling in", nil, func() {
 		shrunk := strings.Replace(grown, "Instances: 2", "Instances: 1", 1)
 		d.mustRun("apply", "-f", d.write("solo.yaml", shrunk), "--yes")

@@ -233,3 +233,9 @@ func HasStableAddress(c *model.Cluster, value func(key string) string) bool {
 	_, hasVirtualIP := c.Spec.VirtualIPs[model.ServicePrimary]
 	return hasVirtualIP || FromSettings(value).Configured
 }
+
+// MayBeUnlisted reports whether applications may not find i as the primary of c, because their lists of hosts are older
+// than i. value looks up a setting.
+func MayBeUnlisted(c *model.Cluster, i *model.Instance, l *model.Leadership, value func(key string) string) bool {
+	return i.IsNewcomer(l) && !HasStableAddress(c, value)
+}

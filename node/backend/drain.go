@@ -46,10 +46,27 @@ func (h *handlers) drain(w http.ResponseWriter, r *http.Request) error {
 	if host.Server {
 		out.Message = "the instances of " + host.Name + ", and its Raft membership, will move to other hosts"
 	}
+	if changesLists(view.State, departures) {
+		out.Message += "; clients with a list of hosts then need a new one from pgctl dsn"
+	}
 	if dryrun.Is(r.Context()) {
 		out.Plan = h.planDrain(r.Context(), view.State, host.Name, departures)
+		if host.Server {
+			out.Plan = append(out.Plan, "move the Raft vote of "+host.Name+" to a host that is no server; "+
+				"without such a host, the drain cannot end")
+		}
 	}
 	return server.WriteResult(w, r, index, out)
+}
+
+// changesLists reports whether one of the departing clusters is reached through a list of hosts.
+func changesLists(state *fsm.State, departures map[string]placement.Departure) bool {
+	for name, d := range departures {
+		if c, _ := state.Cluster(name); d.Err == nil && !names.HasStableAddress(&c, state.SettingValue) {
+			return true
+		}
+	}
+	return false
 }
 
 func (h *handlers) undrain(w http.ResponseWriter, r *http.Request) error {

@@ -30,3 +30,12 @@ func TestPlanOfDrainNamesHostAndClients(t *testing.T) {
 		}
 	}
 }
+
+func TestDrainWithoutPlanStillMentionsNewStrings(t *testing.T) {
+	b := apitest.New(t)
+	b.Commit(fsm.PutHost{Host: model.Host{Name: "db4", Level: fsm.Level, Postgres: []model.PostgresVersion{{Major: 15}}}})
+	w := apitest.Do(server.New(b.Options()), "POST", "/v1/hosts/db2/drain", "")
+	if !strings.Contains(w.Body.String(), "pgctl dsn") {
+		t.Errorf("the response is %s", w.Body)
+	}
+}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/names"
 	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/raftstore/fsm"
 )
@@ -135,10 +136,13 @@ func (m maintenance) planRestart(now time.Time) []string {
 		switch {
 		case i.Incarnation != l.Primary:
 			standbys = append(standbys, "restart standby "+i.Name)
-		case m.request.RestartMode() == model.RestartInPlace || l.Phase == model.Following:
+		case m.request.RestartMode() == model.RestartInPlace || l.Phase == model.Following || m.cluster.Spec.Instances == 1:
 			primary = append(primary, "restart primary "+i.Name+" in place")
 		case m.unlogged.AtRisk():
 			primary = append(primary, "restart primary "+i.Name+" in place, because "+m.unlogged.Warning())
+		case m.hasOnlyNewcomers(&l):
+			primary = append(primary, "restart primary "+i.Name+" in place, because it has no standby that is in "+
+				"every list of hosts")
 		default:
 			switchesOver = true
 			primary = append(primary, "restart primary "+i.Name+", after a switchover if a standby can take over")
@@ -157,6 +161,16 @@ func (m maintenance) planRestart(now time.Time) []string {
 		lines = append(lines, "the restart waits until automatic failover is resumed")
 	}
 	return lines
+}
+
+// hasOnlyNewcomers reports whether every standby is one that a rolling restart keeps the primary off.
+func (m maintenance) hasOnlyNewcomers(l *model.Leadership) bool {
+	for i := range m.state.Instances(m.cluster.Name) {
+		if i.Incarnation != l.Primary && !names.MayBeUnlisted(m.cluster, &i, l, m.state.SettingValue) {
+			return false
+		}
+	}
+	return true
 }
 
 // restartRisks says what a cluster does without while a standby restarts, if it has only one that can take over.

@@ -187,7 +187,7 @@ func (h *handlers) planPromotion(
 		line = fmt.Sprintf("%s on %s takes over from %s", to.Name, to.Host, cmp.Or(from.Name, "the last primary"))
 	}
 
-	out := api.ChangeResult{Changed: true, Plan: []string{line}}
+	out := api.ChangeResult{Changed: true, Plan: []string{line}, Successor: name}
 	if c, _ := state.Cluster(change.Cluster); !change.Failover {
 		out.Unlogged = h.Controller.UnloggedTables(r.Context(), &c)
 	}

@@ -3641,6 +3641,7 @@ components:
         changed: {type: boolean, description: '`changed` is false if the requested state already held. In a dry run it tells whether there would be a change.'}
         message: {type: string}
         plan: {type: array, items: {type: string}, description: '`plan` has, in a dry run, what the caller cannot tell from its request, such as which standby would be promoted.'}
+        successor: {type: string, description: '`successor` is, in the dry run of a switchover or failover, the instance that would take over, if that is known.'}
         unlogged: {$ref: '#/components/schemas/UnloggedTables', description: '`unlogged` has, in the dry run of a switchover, the tables that it would empty.'}
         hostsInUse: {type: array, items: {type: string}, description: '`hostsInUse` are the hosts that a revocation with ?cascade=true has left alone, because they have instances or are Raft servers.'}
         staying: {type: object, additionalProperties: {type: string}, description: '`staying` has, for a drain, the clusters whose instance cannot leave the host, each with the reason. The room that the drain''s other moves need is taken into account.'}

@@ -105,19 +105,18 @@ func (f *fleet) planSwitchover(
 	if needsStandby && c.Reason != "" { // the next primary waits for the host
 		return c.Reason, nil
 	}
-	return unlistedSuccessor(&detail, settings), nil
+	return unlistedSuccessor(&detail, out.Successor, settings), nil
 }
 
-// unlistedSuccessor returns why applications may not find the primary of a cluster after a switchover, or "".
-func unlistedSuccessor(c *api.ClusterDetail, settings api.Settings) string {
-	l := c.Leadership
-	if l == nil || names.HasStableAddress(&c.Cluster, settings.Value) {
+// unlistedSuccessor returns why applications may not find the primary of a cluster after a switchover to the named
+// instance, or "".
+func unlistedSuccessor(c *api.ClusterDetail, successor string, settings api.Settings) string {
+	isUnlisted := func(i api.InstanceDetail) bool {
+		return i.Name == successor && names.MayBeUnlisted(&c.Cluster, &i.Instance, c.Leadership, settings.Value)
+	}
+	if c.Leadership == nil || !slices.ContainsFunc(c.Instances, isUnlisted) {
 		return ""
 	}
-	isListedStandby := func(i api.InstanceDetail) bool { return i.Incarnation != l.Primary && !i.IsNewcomer(l) }
-	if slices.ContainsFunc(c.Instances, isListedStandby) {
-		return ""
-	}
-	return "its standbys were added later, so applications with an older list of hosts lose the primary for good; " +
-		"give them a new string from pgctl dsn " + c.Cluster.Name + ", and switch over once"
+	return successor + " would take over, which was added later, so applications with an older list of hosts lose " +
+		"the primary for good; give them a new string from pgctl dsn " + c.Cluster.Name + ", and switch over once"
 }

@@ -16,10 +16,11 @@ func TestRebootDoesNotLeavePrimaryOutsideListsOfHosts(t *testing.T) {
 		change func(*api.ClusterDetail, *api.Settings)
 		stops  bool
 	}{
-		"only a later standby": {func(*api.ClusterDetail, *api.Settings) {}, true},
-		"an original standby too": {func(c *api.ClusterDetail, _ *api.Settings) {
+		"a later standby": {func(*api.ClusterDetail, *api.Settings) {}, true},
+		"an original standby that cannot take over": {func(c *api.ClusterDetail, _ *api.Settings) {
 			c.Instances = append(c.Instances, api.InstanceDetail{Instance: model.Instance{Incarnation: "c"}})
-		}, false},
+		}, true},
+		"an original standby": {func(c *api.ClusterDetail, _ *api.Settings) { c.Instances[1].Added = time.Time{} }, false},
 		"the later standby has been primary": {func(c *api.ClusterDetail, _ *api.Settings) {
 			c.Leadership.History = []model.TimelineRecord{{Primary: "b", State: model.TimelineSteady}}
 		}, false},
@@ -35,11 +36,11 @@ func TestRebootDoesNotLeavePrimaryOutsideListsOfHosts(t *testing.T) {
 			Leadership: &model.Leadership{Primary: "a"},
 			Instances: []api.InstanceDetail{
 				{Instance: model.Instance{Incarnation: "a"}},
-				{Instance: model.Instance{Incarnation: "b", Added: added}},
+				{Instance: model.Instance{Name: "shop-1", Incarnation: "b", Added: added}},
 			},
 		}
 		tt.change(&cluster, &settings)
-		if reason := unlistedSuccessor(&cluster, settings); (reason != "") != tt.stops {
+		if reason := unlistedSuccessor(&cluster, "shop-1", settings); (reason != "") != tt.stops {
 			t.Errorf("%s: the reason is %q, want a stop: %t", name, reason, tt.stops)
 		}
 	}

@@ -109,6 +109,8 @@ func (a *account) title() (api.IncidentKind, string) {
 		return api.IncidentSwitchover, "switchover from " + a.former
 	case asked:
 		return api.IncidentSwitchover, "abandoned switchover from " + a.former
+	case a.isPlannedRestart():
+		return api.IncidentOutage, "planned restart of " + a.former
 	case a.ongoing:
 		return api.IncidentOutage, "outage"
 	case a.evidence.has(model.EventComparisonStarted):
@@ -123,6 +125,11 @@ func (a *account) title() (api.IncidentKind, string) {
 func (a *account) handedOver() bool {
 	unclean := func(r model.TimelineRecord) bool { return !r.CleanShutdown }
 	return len(a.promotions) > 0 && !slices.ContainsFunc(a.promotions, unclean)
+}
+
+// isPlannedRestart reports whether the incident is a restart in place in which nothing has failed.
+func (a *account) isPlannedRestart() bool {
+	return a.isRestartOfPrimary(a.evidence.first()) && !a.restarted()
 }
 
 func (a *account) restarted() bool {
@@ -142,7 +149,7 @@ func (a *account) cause() string {
 	for n, e := range a.evidence {
 		text := cmp.Or(e.Details.Cause, e.Message)
 		switch {
-		case slices.Contains(electionStarts, e.Kind), a.isFaultOfPrimary(e):
+		case slices.Contains(electionStarts, e.Kind), a.isFaultOfPrimary(e), a.isRestartOfPrimary(e):
 			causes = append(causes, text)
 		case e.Kind == model.EventOutageBegan && n == 0: // otherwise it is an effect
 			causes = append(causes, text)

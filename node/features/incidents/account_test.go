@@ -180,6 +180,11 @@ func TestAccounts(t *testing.T) {
 		"not examined yet": {[]step{failed, elected, opened("")}, `failover.*/unknown/.*`},
 		"no unlogged":      {[]step{failed, elected, opened(model.PresenceNone)}, `failover.*/none/.*`},
 		"unlogged, old":    {[]step{elected, clean, forgotten, opened(model.PresenceSome)}, `switchover.*/unknown/.*`},
+		"restart in place": {
+			[]step{event(50, model.SeverityInfo, model.EventInstanceRestart, "shop-0", "minor upgrade"), ended(54, 2800)},
+			`planned restart of shop-0/minor upgrade/.*2.8s/none/restarted shop-0 in place/`,
+		},
+		"restart of a standby": {[]step{event(50, model.SeverityInfo, model.EventInstanceRestart, "shop-1", "")}, ``},
 		"switchover": {
 			[]step{lease, warning(100, model.EventSwitchoverStarted, "shop-0", "asked"), elected, clean},
 			`switchover from shop-0 to shop-1/asked/.*/none/.*`,

@@ -37,6 +37,8 @@ func (a *account) loss() (api.DataLoss, string) {
 		return a.lossByFailover()
 	case a.lacksEnd():
 		return api.DataLossUnknown, "it is not recorded how the outage ended"
+	case a.isPlannedRestart():
+		return api.DataLossNone, a.former + " was shut down in order, and remained the primary"
 	case a.restarted() && a.mayHaveHadUnsafeCommits():
 		return api.DataLossPossible, "a setting had lowered synchronous_commit; with off, a crash can lose the last commits"
 	case a.restarted():

@@ -152,7 +152,7 @@ func (f *facts) timelines() (all []period) {
 	return all
 }
 
-// faults returns the periods that the outage meter and the primary's agent have reported.
+// faults returns the periods that the outage meter and the primary's agent have reported, and the restarts in place.
 func (f *facts) faults() (all []period) {
 	for _, e := range f.events {
 		p := period{from: e.At, to: e.At, evidence: log{e}}
@@ -165,6 +165,8 @@ func (f *facts) faults() (all []period) {
 		case e.Kind == model.EventOutageEnded && e.Host == "":
 			p.to = e.At.Add(-reportDelay)
 			p.from = p.to.Add(-time.Duration(e.OutageMs) * time.Millisecond)
+		case f.isRestartOfPrimary(e):
+			p.to = e.At.Add(reportDelay)
 		case f.isFaultOfPrimary(e):
 			p.from = e.At.Add(-reportDelay)
 			p.to = e.At.Add(reportDelay)
@@ -182,6 +184,11 @@ func (f *facts) isFaultOfPrimary(e model.Event) bool {
 	}
 	return (e.Kind == model.EventInstanceCrashed || e.Kind == model.EventMemoryExhausted) &&
 		e.Instance == f.primaryAt(e.At)
+}
+
+// isRestartOfPrimary reports whether e is the order to restart the primary in place.
+func (f *facts) isRestartOfPrimary(e model.Event) bool {
+	return e.Kind == model.EventInstanceRestart && e.Instance == f.primaryAt(e.At)
 }
 
 // currentOutage returns a period if the cluster is down. It may have no event, as without a Raft quorum.

@@ -58,6 +58,10 @@ func (a *account) responseOf(e model.Event) string {
 		return "kept " + e.Instance + " as the primary, since it was healthy"
 	case model.EventInstanceCrashed, model.EventMemoryExhausted:
 		return "restarted " + e.Instance
+	case model.EventInstanceRestart:
+		if a.isRestartOfPrimary(e) {
+			return "restarted " + e.Instance + " in place"
+		}
 	case model.EventStandbyRemoved:
 		if e.Severity != model.SeverityInfo { // otherwise it was leaving
 			return "stopped waiting for standby " + e.Instance
