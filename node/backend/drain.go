@@ -52,8 +52,7 @@ func (h *handlers) drain(w http.ResponseWriter, r *http.Request) error {
 	if dryrun.Is(r.Context()) {
 		out.Plan = h.planDrain(r.Context(), view.State, host.Name, departures)
 		if host.Server {
-			out.Plan = append(out.Plan, "move the Raft vote of "+host.Name+" to a host that is no server; "+
-				"without such a host, the drain cannot end")
+			out.Plan = append(out.Plan, "move the Raft vote of "+host.Name+" to a host that is no server, once there is one")
 		}
 	}
 	return server.WriteResult(w, r, index, out)
