@@ -1,6 +1,7 @@
 package api
 
 import (
+	"net/url"
 	"slices"
 	"strings"
 
@@ -12,6 +13,7 @@ type Databases struct {
 	Cluster   string         `json:"cluster"`
 	Databases []DatabaseInfo `json:"databases" output:"items"` // by name, without the templates
 	Truncated bool           `json:"truncated,omitempty"`      // there are more
+	Next      *InventoryPage `json:"next,omitempty"`           // the parameters of the request for them
 	// ClientsProblem is why the last client of each database is unknown.
 	ClientsProblem string `json:"clientsProblem,omitempty"`
 }
@@ -39,8 +41,9 @@ func (d Databases) Shortfalls() []model.Shortfall {
 type Roles struct {
 	Cluster string `json:"cluster"`
 	// Roles is sorted by name. It lacks the predefined roles, and those whose names begin with pgctl.
-	Roles     []RoleInfo `json:"roles" output:"items"`
-	Truncated bool       `json:"truncated,omitempty"` // there are more roles, or more databases than were examined
+	Roles     []RoleInfo     `json:"roles" output:"items"`
+	Truncated bool           `json:"truncated,omitempty"` // there are more roles, or more databases than were examined
+	Next      *InventoryPage `json:"next,omitempty"`      // the parameters of the request for them
 	// Unexamined has the databases in which the access of all roles is unknown.
 	Unexamined []UnexaminedDatabase `json:"unexamined,omitempty"`
 	// ClientsProblem is why the last client of each role is unknown.
@@ -54,6 +57,18 @@ func (r Roles) Shortfalls() []model.Shortfall {
 		all = append(all, model.Shortf(model.ShortUnknown, "the cluster has more roles or databases than can be examined"))
 	}
 	return all
+}
+
+// InventoryPage is a part of the lists of databases and roles: some databases, some roles, and the access of those
+// roles to those databases. A database or role is on several pages if its access is.
+type InventoryPage struct {
+	AfterDatabase string `json:"afterDatabase"` // empty for the first
+	AfterRole     string `json:"afterRole"`     // empty for the first
+}
+
+// Query returns p as the parameters of a request.
+func (p InventoryPage) Query() url.Values {
+	return url.Values{"afterDatabase": {p.AfterDatabase}, "afterRole": {p.AfterRole}}
 }
 
 // UnexaminedDatabase is a database whose catalogs could not be read.

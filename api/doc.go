@@ -26,3 +26,9 @@ type Meta struct {
 	Index uint64 `json:"index"` // pass as ?index= to wait for a newer state
 	AgeMs int64  `json:"ageMs"` // time since the state was known to be current; 0 for consistent reads
 }
+
+// SelectorParam is the query parameter with which a list is narrowed to some clusters; see package selector.
+const SelectorParam = "selector"
+
+// HeaderSelected is in the response to a request with SelectorParam. Its value is the number of clusters that match.
+const HeaderSelected = "Pgctl-Selected"

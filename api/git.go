@@ -28,3 +28,14 @@ type GitRunRequest struct {
 	model.GitRun
 	DryRun bool `json:"dryRun,omitempty"` // fetch and plan, but change nothing
 }
+
+// GitPreviewRequest is the body of POST /v1/git-sources/{name}/preview.
+type GitPreviewRequest struct {
+	Files []GitPreviewFile `json:"files"` // all manifests in the directory of the source; what they lack counts as removed
+}
+
+// GitPreviewFile is a file that is not committed yet.
+type GitPreviewFile struct {
+	Path string `json:"path"` // relative to the directory of the source
+	Data []byte `json:"data"`
+}

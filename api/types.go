@@ -29,6 +29,8 @@ type ClusterSummary struct {
 	Hosts     []string `json:"hosts"`   // sorted
 	Deleted   bool     `json:"deleted,omitempty"`
 
+	Labels map[string]string `json:"labels,omitempty"`
+
 	// Releases are those of PostgreSQL that the instances run, such as "15.18", sorted and without duplicates.
 	Releases []string `json:"releases,omitempty"`
 

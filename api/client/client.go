@@ -294,7 +294,7 @@ func (c *Client) do(ctx context.Context, r request) (*http.Response, error) {
 // send makes one attempt at one address.
 func (c *Client) send(ctx context.Context, base string, r request) (*http.Response, error) {
 	target := base + api.Prefix + r.path
-	if query := confirmedQuery(ctx, r); len(query) > 0 {
+	if query := completeQuery(ctx, r); len(query) > 0 {
 		target += "?" + query.Encode()
 	}
 	body := r.stream
@@ -328,6 +328,9 @@ func (c *Client) send(ctx context.Context, base string, r request) (*http.Respon
 	reportNoQuorum(ctx, response)
 	c.reportExpiry(ctx, response)
 	if response.StatusCode < 300 {
+		if err := checkSelected(ctx, r, response); err != nil {
+			return nil, errors.Join(err, response.Body.Close())
+		}
 		if redirected := response.Request.Response != nil; redirected && r.method != http.MethodGet {
 			c.catchUp(ctx, base, r.token)
 		}

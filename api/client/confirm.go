@@ -23,14 +23,17 @@ type dryRunKey struct{}
 // model.CodeInvalid.
 func DryRun(ctx context.Context) context.Context { return context.WithValue(ctx, dryRunKey{}, true) }
 
-// confirmedQuery returns the query of r with the parameters of Confirming and DryRun.
-func confirmedQuery(ctx context.Context, r request) url.Values {
-	if r.method == http.MethodGet {
-		return r.query
-	}
-
+// completeQuery returns the query of r with the parameters of Selecting, Confirming and DryRun.
+func completeQuery(ctx context.Context, r request) url.Values {
 	query := url.Values{}
 	maps.Copy(query, r.query)
+	if selector, applies := selectorOf(ctx, r); applies {
+		query.Set(api.SelectorParam, selector)
+	}
+	if r.method == http.MethodGet {
+		return query
+	}
+
 	if names, _ := ctx.Value(confirmKey{}).([]string); len(names) > 0 {
 		query[api.ConfirmParam] = names
 	}

@@ -218,6 +218,12 @@ func (c *Client) RunGitSource(ctx context.Context, name string, in api.GitRunReq
 	return call[api.GitSource](ctx, c, request{method: http.MethodPost, path: gitSourcePath(name) + "/run", value: in})
 }
 
+// PreviewGitSource returns a source with the status that it would plan if its directory had the given files.
+func (c *Client) PreviewGitSource(ctx context.Context, name string, in api.GitPreviewRequest) (api.GitSource, error) {
+	r := request{method: http.MethodPost, path: gitSourcePath(name) + "/preview", value: in, idempotent: true}
+	return call[api.GitSource](ctx, c, r)
+}
+
 // RemoveGitSource removes a git source. Its clusters keep running, and their source becomes model.Manual.
 func (c *Client) RemoveGitSource(ctx context.Context, name string) (api.ChangeResult, error) {
 	return c.change(ctx, request{method: http.MethodDelete, path: gitSourcePath(name)})
@@ -472,16 +478,6 @@ func (c *Client) SaveProfile(ctx context.Context, to io.Writer, host, kind strin
 // Clients returns who has connected to a cluster recently. It returns CodeUnavailable if none of its hosts answers.
 func (c *Client) Clients(ctx context.Context, name string) (api.Clients, error) {
 	return get[api.Clients](ctx, c, clusterPath(name, "/clients"), nil)
-}
-
-// Databases returns those of a cluster. It fails with model.CodeUnavailable unless the primary answers.
-func (c *Client) Databases(ctx context.Context, name string) (api.Databases, error) {
-	return get[api.Databases](ctx, c, clusterPath(name, "/databases"), nil)
-}
-
-// Roles returns those of a cluster. It fails like Databases.
-func (c *Client) Roles(ctx context.Context, name string) (api.Roles, error) {
-	return get[api.Roles](ctx, c, clusterPath(name, "/roles"), nil)
 }
 
 // Poolers returns the pools of a cluster. A pooler that does not answer is no error.

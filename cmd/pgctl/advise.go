@@ -11,7 +11,7 @@ import (
 )
 
 func adviseCommand() *command {
-	return clientCommand(&command{
+	return selectingCommand(&command{
 		Name: "advise", ArgsUsage: "[CLUSTER]", Usage: "find problems with indexes, vacuum, sequences and disk space",
 		Description: withExamples(
 			"Prints each problem with its evidence and the SQL or manifest change that solves it, and what could\n"+

@@ -4,8 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -16,13 +14,6 @@ import (
 	"github.com/pgctl/pgctl/api/client/wait"
 	"github.com/pgctl/pgctl/model"
 )
-
-// maxManifestSize is the daemon's limit on a request body, in bytes.
-const maxManifestSize = 1 << 20
-
-func manifestsFlag() cli.Flag {
-	return fileFlag("manifest `FILE`, directory of *.yaml, *.yml and *.json files, or - for standard input")
-}
 
 // applyFlags returns the flags of session.applyManifests.
 func applyFlags() []cli.Flag {
@@ -39,7 +30,9 @@ func applyCommand() *command {
 		Description: withExamples(
 			"Prints the planned changes, applies them, and waits until they are in effect. Changes that disrupt\n"+
 				"connected applications require confirmation or --yes. Applying the same manifest again changes\n"+
-				"nothing. If a restart awaits the cluster's maintenance window, the exit status is 11.",
+				"nothing. If a restart awaits the cluster's maintenance window, the exit status is 11.\n\n"+
+				"A directory is read with its subdirectories, as by a git source. Settings and PostgresTeam resources in it\n"+
+				"are applied too, which needs an admin. Nothing is deleted.",
 			"pgctl apply -f shop.yaml",
 			"pgctl apply -f clusters/ --dry-run"),
 		Effect:  destroys,
@@ -47,34 +40,6 @@ func applyCommand() *command {
 		Flags:   append([]cli.Flag{manifestsFlag()}, applyFlags()...),
 		Prints:  []any{[]api.ClusterPlan{}},
 	}, apply)
-}
-
-func diffCommand() *command {
-	return clientCommand(&command{
-		Name: "diff", ArgsUsage: "-f FILE|DIR|-", Usage: "show what apply would change",
-		Description: withExamples(
-			"Exits with status 10 if the manifest or the running instances differ from the stored spec.",
-			"pgctl diff -f shop.yaml"),
-		Flags:  []cli.Flag{manifestsFlag(), confirmFlag()},
-		Prints: []any{[]api.ClusterPlan{}},
-	}, func(ctx context.Context, s *session, _ []string) error {
-		manifests, err := readManifests(s.String("file"), s.App.Reader)
-		if err != nil {
-			return err
-		}
-		plans, secrets, err := s.plan(ctx, api.Claim{KeepSource: true}, manifests)
-		if err != nil {
-			return err
-		}
-
-		if err := s.print(plans, func(w io.Writer) { printPlans(w, plans) }); err != nil {
-			return err
-		}
-		if changesSpec(plans) || hasDrift(plans) || secrets.hasChanges() {
-			return exitError(exitDifferent)
-		}
-		return nil
-	})
 }
 
 type manifest struct {
@@ -91,70 +56,36 @@ func (s *session) sendManifest(ctx context.Context, claim api.Claim, m manifest)
 	return s.api.ApplyAs(ctx, claim, m.name, m.text, false)
 }
 
-// readManifests reads a file, the manifests in a directory, or stdin if path is "-".
-func readManifests(path string, stdin io.Reader) ([]manifest, error) {
-	if path == "" {
-		return nil, usageError("no manifest specified").WithHint("use -f FILE, or -f - for standard input")
-	}
-
-	paths := []string{path}
-	if info, err := os.Stat(path); path != "-" && err == nil && info.IsDir() {
-		paths = nil
-		for _, pattern := range []string{"*.yaml", "*.yml", "*.json"} {
-			found, _ := filepath.Glob(filepath.Join(path, pattern)) // these patterns are well formed
-			paths = append(paths, found...)
-		}
-		slices.Sort(paths)
-		if len(paths) == 0 {
-			return nil, usageError("%s contains no *.yaml, *.yml or *.json files", path).At("file")
-		}
-	}
-
-	var out []manifest
-	for _, p := range paths {
-		text, err := readManifest(p, stdin)
-		if err != nil {
-			return nil, err
-		}
-		if p == "-" {
-			p = "standard input"
-		}
-		out = append(out, manifest{name: p, text: text})
-	}
-	return out, nil
+// applyPlan is what the input of apply or diff would change.
+type applyPlan struct {
+	secrets      manifestSecrets
+	installation installationFiles
+	clusters     []api.ClusterPlan
 }
 
-func readManifest(path string, stdin io.Reader) ([]byte, error) {
-	from := stdin
-	if path != "-" {
-		file, err := os.Open(path)
-		if err != nil {
-			return nil, usageError("cannot read input: %w", err).At("file")
-		}
-		defer file.Close()
-		from = file
-	}
-
-	text, err := io.ReadAll(io.LimitReader(from, maxManifestSize+1))
-	if err != nil {
-		return nil, usageError("cannot read input: %w", err).At("file")
-	}
-	if len(text) > maxManifestSize {
-		return nil, usageError("%s is larger than 1 MiB", path).At("file").WithHint("split it into several files")
-	}
-	return text, nil
+func (p applyPlan) hasChanges() bool {
+	return p.secrets.hasChanges() || p.installation.hasChanges() || changesSpec(p.clusters)
 }
 
-// plan returns the changes that the manifests would make. Each cluster may appear in only one manifest. Files
-// without a cluster are skipped, unless all are.
-func (s *session) plan(
-	ctx context.Context, claim api.Claim, manifests []manifest,
-) ([]api.ClusterPlan, manifestSecrets, error) {
-	secrets, err := s.planSecrets(ctx, manifests)
+// plan returns the changes that the manifests would make, and prints all but those of clusters.
+func (s *session) plan(ctx context.Context, claim api.Claim, manifests []manifest) (p applyPlan, err error) {
+	p.secrets, err = s.planSecrets(ctx, manifests)
 	if err != nil {
-		return nil, secrets, err
+		return p, err
 	}
+	p.installation, err = s.planInstallation(ctx, manifests)
+	if err != nil {
+		return p, err
+	}
+	p.clusters, err = s.planClusters(ctx, claim, manifests, p)
+	return p, err
+}
 
+// planClusters plans the clusters in the manifests, of which each may appear in only one. Files with nothing that
+// concerns pgctl are skipped, unless all are.
+func (s *session) planClusters(
+	ctx context.Context, claim api.Claim, manifests []manifest, earlier applyPlan,
+) ([]api.ClusterPlan, error) {
 	plans := []api.ClusterPlan{}
 	from := map[string]string{}
 	for i, m := range manifests {
@@ -163,28 +94,28 @@ func (s *session) plan(
 		}
 
 		result, err := s.sendManifest(client.DryRun(ctx), claim, m)
-		mayBeSkipped := len(plans)+len(secrets.plans) > 0 || i < len(manifests)-1
+		mayBeSkipped := len(plans)+len(earlier.secrets.plans) > 0 || earlier.installation.found || i < len(manifests)-1
 		if model.CodeOf(err) == model.CodeNotFound && mayBeSkipped {
 			s.progressf("warning: %s; skipping it", model.Message(err))
 			manifests[i].skipped = true
 			continue
 		}
 		if err != nil {
-			return nil, secrets, withFileName(m.name, err)
+			return nil, withFileName(m.name, err)
 		}
 
 		for _, p := range result.Clusters {
 			if other, ok := from[p.Name]; ok {
-				return nil, secrets, usageError("cluster %s is defined in both %s and %s", p.Name, other, m.name)
+				return nil, usageError("cluster %s is defined in both %s and %s", p.Name, other, m.name)
 			}
-			if err := secrets.cover(p); err != nil {
-				return nil, secrets, withFileName(m.name, err)
+			if err := earlier.secrets.cover(p); err != nil {
+				return nil, withFileName(m.name, err)
 			}
 			from[p.Name] = m.name
 		}
 		plans = append(plans, result.Clusters...)
 	}
-	return plans, secrets, nil
+	return plans, nil
 }
 
 // withFileName prefixes each line of an error about a manifest with the file name. Other errors are
@@ -216,14 +147,15 @@ func apply(ctx context.Context, s *session, _ []string) error {
 	return s.applyManifests(ctx, manifests)
 }
 
-// applyManifests prints the plan, has it confirmed, stores the secrets and clusters, and waits for their effect.
+// applyManifests prints the plan, has it confirmed, stores what they declare, and waits for its effect.
 func (s *session) applyManifests(ctx context.Context, manifests []manifest) error {
 	claim := api.Claim{TakeOver: s.Bool("take-over"), KeepSource: s.Bool("keep-source")}
-	plans, secrets, err := s.plan(ctx, claim, manifests)
+	plan, err := s.plan(ctx, claim, manifests)
 	if err != nil {
 		return err
 	}
-	wouldChange := secrets.hasChanges() || changesSpec(plans)
+	plans, secrets := plan.clusters, plan.secrets
+	wouldChange := plan.hasChanges()
 	if s.Bool("now") {
 		for i := range plans {
 			wouldChange = wouldChange || plans[i].Wait != nil
@@ -249,6 +181,9 @@ func (s *session) applyManifests(ctx context.Context, manifests []manifest) erro
 			return err
 		}
 		s.noteChange(true)
+	}
+	if err := s.applyInstallation(ctx, plan.installation); err != nil {
+		return err
 	}
 
 	done := []api.ClusterPlan{}

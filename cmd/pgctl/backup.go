@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/urfave/cli/v2"
 
@@ -198,14 +199,14 @@ func scrubCluster(ctx context.Context, s *session, args []string) error {
 
 	printErr := s.print(out, func(w io.Writer) {
 		for _, op := range out.Operations {
-			fmt.Fprintf(w, "%s\t%s\t%s\n", op.Target, op, op.Describe())
+			rowf(w, "%s\t%s\t%s\n", op.Target, op, op.Describe())
 		}
 	})
 	return cmp.Or(printErr, failed, ctx.Err())
 }
 
 func listBackupsCommand() *command {
-	return clientCommand(&command{
+	return selectingCommand(&command{
 		Name: "list", ArgsUsage: "[CLUSTER]", Usage: "list a cluster's backups, or summarize those of all clusters",
 		Description: withExamples("Also shows the periods to which the cluster can be restored.",
 			"pgctl backup list", "pgctl backup list shop"),
@@ -258,12 +259,18 @@ func summarizeBackups(ctx context.Context, s *session) error {
 	if err != nil {
 		return err
 	}
+	if s.selector() != "" { // a cluster that is gone has no labels
+		selected := namesOf(all.Clusters)
+		earlier.Series = slices.DeleteFunc(earlier.Series, func(e api.BackupSeries) bool {
+			return !slices.Contains(selected, e.Cluster)
+		})
+	}
 	all.Clusters = api.WithEarlierSeries(all.Clusters, earlier.Series)
 
 	return s.print(all.Clusters, func(w io.Writer) {
 		fmt.Fprintln(w, "CLUSTER\tBACKUPS")
 		for _, c := range all.Clusters {
-			fmt.Fprintf(w, "%s\t%s\n", c.Name, cmp.Or(c.Backups, noBackups))
+			rowf(w, "%s\t%s\n", c.Name, cmp.Or(c.Backups, noBackups))
 		}
 		if i := all.Installation; i != nil {
 			fmt.Fprintf(w, "\nsnapshots of the installation: %s\n", i.Snapshots)

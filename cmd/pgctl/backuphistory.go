@@ -146,7 +146,7 @@ func printPeriods(w io.Writer, all []api.BackupSeries) {
 	fmt.Fprintln(w, "RESTORABLE FROM\tUNTIL\tVERSION\tREPOSITORY\tSERIES")
 	for _, e := range all {
 		row := func(from, until string) {
-			fmt.Fprintf(w, "%s\t%s\t%d\t%s\t%s\n", from, until, e.Version, e.Repository.URL, e.Describe())
+			rowf(w, "%s\t%s\t%d\t%s\t%s\n", from, until, e.Version, e.Repository.URL, e.Describe())
 		}
 
 		if len(e.Windows) == 0 {
@@ -181,13 +181,13 @@ func printBackups(w io.Writer, all []api.BackupSeries, longTerm map[string]model
 				from += " (second)"
 			}
 
-			fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%d\t%s\t%s\t%s\t%s\t%s\n", b.ID, from, b.End, b.Timeline, e.Version,
+			rowf(w, "%s\t%s\t%s\t%d\t%d\t%s\t%s\t%s\t%s\t%s\n", b.ID, from, b.End, b.Timeline, e.Version,
 				model.FormatBytes(b.Size), model.FormatBytes(cmp.Or(b.Read, b.Size)), model.FormatBytes(b.Stored),
 				b.Instance, untrusted.Line(trust.String()))
 		}
 
 		for _, d := range e.Dumps {
-			fmt.Fprintf(w, "%s\t-\t-\t-\t%d\t%s\t-\t%s\t%s\t-\n",
+			rowf(w, "%s\t-\t-\t-\t%d\t%s\t-\t%s\t%s\t-\n",
 				d.ID, e.Version, model.FormatBytes(d.Size), model.FormatBytes(d.Stored), d.Instance)
 		}
 	}
@@ -226,7 +226,7 @@ func printInstanceVerdicts(w io.Writer, verdicts map[string]model.Verdict) {
 		fmt.Fprintln(w, "\nINSTANCE\tVERDICT")
 	}
 	for _, name := range slices.Sorted(maps.Keys(verdicts)) {
-		fmt.Fprintf(w, "%s\t%s\n", name, untrusted.Line(verdicts[name].String()))
+		rowf(w, "%s\t%s\n", name, untrusted.Line(verdicts[name].String()))
 	}
 }
 

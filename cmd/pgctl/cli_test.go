@@ -120,8 +120,14 @@ func changeWorld(t *testing.T, ts *testscript.TestScript, w *apitest.Backend, ar
 			}
 		})
 		w.Commit(fsm.StartOperation{Operation: model.Operation{Cluster: "shop", Kind: model.OpRestart}})
-	case "ready": // CLUSTER: becomes healthy
-		w.Commit(apitest.Cluster(t, args[1])...)
+	case "ready": // CLUSTER...: becomes healthy
+		for _, name := range args[1:] {
+			w.Commit(apitest.Cluster(t, name)...)
+		}
+	case "label": // CLUSTER KEY VALUE
+		c, _ := w.Store.State().Cluster(args[1])
+		c.Labels = map[string]string{args[2]: args[3]}
+		w.Commit(fsm.PutCluster{Cluster: c})
 	case "manifest": // FILE INSTANCES CLUSTER...: writes manifests like that of shop
 		instances, err := strconv.Atoi(args[2])
 		ts.Check(err)

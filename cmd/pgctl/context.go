@@ -75,7 +75,7 @@ func listContexts(_ context.Context, s *session, _ []string) error {
 			if e.Current {
 				fmt.Fprint(w, "*")
 			}
-			fmt.Fprintf(w, "\t%s\t%s\n", e.Name, strings.Join(e.Addresses, ","))
+			rowf(w, "\t%s\t%s\n", e.Name, strings.Join(e.Addresses, ","))
 		}
 	})
 }

@@ -4,9 +4,11 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
-	"strings"
 	"time"
+
+	"github.com/urfave/cli/v2"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
@@ -15,25 +17,36 @@ import (
 const unknownCell = "unknown"
 
 func listDatabasesCommand() *command {
-	return clientCommand(&command{
-		Name: "list", ArgsUsage: "CLUSTER", Usage: "list the databases, and who can read and write them",
+	return selectingCommand(&command{
+		Name: "list", ArgsUsage: "[CLUSTER]", Usage: "list the databases, and who can read and write them",
 		Description: withExamples(
 			"Reads the primary's catalogs, so it also shows what was made with SQL. ACCESS has the roles that can log in,\n"+
 				"apart from superusers. JSON also has the settings, and the versions of extensions. If a database\n"+
-				"cannot be examined, the exit status is 1.",
-			"pgctl database list shop", "pgctl database list shop -o json"),
-		Prints: []any{api.Databases{}},
-	}, func(ctx context.Context, s *session, args []string) error {
-		out, err := s.api.Databases(ctx, args[0])
-		if err != nil {
-			return err
-		}
-		return s.print(out, func(w io.Writer) { printDatabases(w, out) })
-	})
+				"cannot be examined, the exit status is 1. Without CLUSTER, it asks all that are not stopped.",
+			"pgctl database list shop", "pgctl database list shop -o json", "pgctl database list --extension pg_trgm"),
+		Flags:  []cli.Flag{&cli.StringFlag{Name: "extension", Usage: "only the databases that have `EXTENSION`"}},
+		Prints: []any{api.Databases{}, api.Answers[api.Databases]{}},
+	}, listDatabases)
+}
+
+func listDatabases(ctx context.Context, s *session, args []string) error {
+	isWanted := func(e api.ExtensionInfo) bool { return e.Name == s.String("extension") }
+	return question[api.Databases]{
+		ask: func(ctx context.Context, cluster string) (api.Databases, error) {
+			out, err := s.api.Databases(ctx, cluster)
+			out.Databases = slices.DeleteFunc(out.Databases, func(d api.DatabaseInfo) bool {
+				return s.IsSet("extension") && d.Problem == "" && !slices.ContainsFunc(d.Extensions, isWanted)
+			})
+			return out, err
+		},
+		header:  "DATABASE\tSOURCE\tOWNER\tSIZE\tEXTENSIONS\tACCESS\tLAST CLIENT",
+		rows:    printDatabases,
+		cluster: func(out api.Databases) string { return out.Cluster },
+		footer:  func(w io.Writer, out api.Databases) { printUnexamined(w, out.Unexamined()) },
+	}.put(ctx, s, args)
 }
 
 func printDatabases(w io.Writer, out api.Databases) {
-	fmt.Fprintln(w, "DATABASE\tSOURCE\tOWNER\tSIZE\tEXTENSIONS\tACCESS\tLAST CLIENT")
 	for _, d := range out.Databases {
 		size := unknownCell
 		if d.SizeBytes != nil {
@@ -62,35 +75,43 @@ func printDatabases(w io.Writer, out api.Databases) {
 		if c := d.LastClient; c != nil {
 			client = c.Role + ", " + lastSeen(*c)
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n",
+		rowf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n",
 			d.Name, d.Source, d.Owner, size, listCell(extensions), listCell(access), client)
-	}
-
-	for _, d := range out.Unexamined() {
-		printUnexamined(w, d)
 	}
 }
 
 func listRolesCommand() *command {
-	return clientCommand(&command{
-		Name: "list", ArgsUsage: "CLUSTER", Usage: "list the roles, and what they can read and write",
+	return selectingCommand(&command{
+		Name: "list", ArgsUsage: "[CLUSTER]", Usage: "list the roles, and what they can read and write",
 		Description: withExamples(
 			"Reads the primary's catalogs, so it also shows what was made with SQL. It leaves out the predefined roles\n"+
 				"and pgctl's own. JSON also has the settings. If a database cannot be examined, the access in it is\n"+
-				"unknown, and the exit status is 1.",
-			"pgctl role list shop", "pgctl role list shop -o json"),
-		Prints: []any{api.Roles{}},
-	}, func(ctx context.Context, s *session, args []string) error {
-		out, err := s.api.Roles(ctx, args[0])
-		if err != nil {
-			return err
-		}
-		return s.print(out, func(w io.Writer) { printRoles(w, out) })
-	})
+				"unknown, and the exit status is 1. Without CLUSTER, it asks all that are not stopped.",
+			"pgctl role list shop", "pgctl role list shop -o json", "pgctl role list --user alice -l env=prod"),
+		Flags:  []cli.Flag{userFlag("only `ROLE`")},
+		Prints: []any{api.Roles{}, api.Answers[api.Roles]{}},
+	}, listRoles)
+}
+
+const rolesHeader = "ROLE\tSOURCE\tATTRIBUTES\tMEMBER OF\tLIMIT\tACCESS\tLAST SEEN"
+
+func listRoles(ctx context.Context, s *session, args []string) error {
+	return question[api.Roles]{
+		ask: func(ctx context.Context, cluster string) (api.Roles, error) {
+			out, err := s.api.Roles(ctx, cluster)
+			out.Roles = slices.DeleteFunc(out.Roles, func(r api.RoleInfo) bool {
+				return s.IsSet("user") && r.Name != s.String("user")
+			})
+			return out, err
+		},
+		header:  rolesHeader,
+		rows:    printRoles,
+		cluster: func(out api.Roles) string { return out.Cluster },
+		footer:  func(w io.Writer, out api.Roles) { printUnexamined(w, out.Unexamined) },
+	}.put(ctx, s, args)
 }
 
 func printRoles(w io.Writer, out api.Roles) {
-	fmt.Fprintln(w, "ROLE\tSOURCE\tATTRIBUTES\tMEMBER OF\tLIMIT\tACCESS\tLAST SEEN")
 	for _, r := range out.Roles {
 		limit := "-"
 		if r.ConnectionLimit != nil {
@@ -109,17 +130,15 @@ func printRoles(w io.Writer, out api.Roles) {
 		if r.LastClient != nil {
 			seen = lastSeen(*r.LastClient)
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n",
+		rowf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n",
 			r.Name, r.Source, listCell(r.Attributes), listCell(r.MemberOf), limit, listCell(access), seen)
-	}
-
-	for _, d := range out.Unexamined {
-		printUnexamined(w, d)
 	}
 }
 
-func printUnexamined(w io.Writer, d api.UnexaminedDatabase) {
-	fmt.Fprintf(w, "Database %s could not be examined: %s\n", d.Name, d.Problem)
+func printUnexamined(w io.Writer, all []api.UnexaminedDatabase) {
+	for _, d := range all {
+		rowf(w, "Database %s could not be examined: %s\n", d.Name, d.Problem)
+	}
 }
 
 // unknownAccess returns the items that end the ACCESS of a role.
@@ -141,8 +160,6 @@ func noClient(problem string) string {
 	}
 	return "-"
 }
-
-func listCell(items []string) string { return orDash(strings.Join(items, ", ")) }
 
 func lastSeen(c api.Client) string {
 	if c.Sessions > 0 {

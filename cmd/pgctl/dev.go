@@ -401,7 +401,7 @@ func printDevStatus(w io.Writer, states []devHostStatus) {
 
 	fmt.Fprintln(w, "HOST\tDATA CENTER\tADDRESS\tDAEMON\tGUARD\tPOSTGRESQL\tINSTANCES")
 	for _, h := range states {
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%d running\t%s\n", h.Name, h.DataCenter, h.Address,
+		rowf(w, "%s\t%s\t%s\t%s\t%s\t%d running\t%s\n", h.Name, h.DataCenter, h.Address,
 			process(h.Daemon), process(h.Guard), h.Postgres, orDash(strings.Join(h.Instances, ",")))
 	}
 }

@@ -61,7 +61,7 @@ func printDNSNames(s *session, out api.DNS) error {
 	return s.print(out, func(w io.Writer) {
 		fmt.Fprintln(w, "CLUSTER\tPRIMARY\tREPLICAS\tPORT")
 		for _, c := range out.Clusters {
-			fmt.Fprintf(w, "%s\t%s\t%s\t%d\n", c.Cluster, orDash(c.Primary), orDash(c.Replica), c.Port)
+			rowf(w, "%s\t%s\t%s\t%d\n", c.Cluster, orDash(c.Primary), orDash(c.Replica), c.Port)
 		}
 		if out.UpdateServer != "" {
 			fmt.Fprintf(w, "\nThe names are also sent to %s.\n", out.UpdateServer)

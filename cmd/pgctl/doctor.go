@@ -39,7 +39,7 @@ func printCheckup(w io.Writer, out api.Checkup) {
 	failed := 0
 	for _, c := range out.Checks {
 		if c.Passed {
-			fmt.Fprintf(w, "ok\t%s\t%s\n", c.Name, c.Message)
+			rowf(w, "ok\t%s\t%s\n", c.Name, c.Message)
 			continue
 		}
 
@@ -48,7 +48,7 @@ func printCheckup(w io.Writer, out api.Checkup) {
 		if len(c.Clusters) > 0 {
 			subject = strings.Join(c.Clusters, ", ") + ": "
 		}
-		fmt.Fprintf(w, "LACKS\t%s\t%s%s\n\t\tfix: %s\n", c.Name, subject, untrusted.Line(c.Message), c.Fix)
+		rowf(w, "LACKS\t%s\t%s%s\n\t\tfix: %s\n", c.Name, subject, untrusted.Line(c.Message), c.Fix)
 	}
 
 	if len(out.Exempt) > 0 {

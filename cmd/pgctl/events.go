@@ -15,7 +15,7 @@ import (
 )
 
 func eventsCommand() *command {
-	return clientCommand(&command{
+	return selectingCommand(&command{
 		Name: "events", ArgsUsage: "[CLUSTER]", Usage: "show the event log or the audit log",
 		Description: withExamples("Shows the events of one cluster or, without CLUSTER, of all clusters and hosts.",
 			"pgctl events shop -f",
@@ -37,6 +37,8 @@ func showEvents(ctx context.Context, s *session, _ []string) error {
 	switch {
 	case s.Bool("audit") && (s.Bool("follow") || s.IsSet("after")):
 		return usageError("--audit cannot be combined with --follow or --after")
+	case s.Bool("audit") && s.selector() != "":
+		return usageError("--audit cannot be combined with --selector or --team")
 	case s.Bool("audit"):
 		return s.showAuditLog(ctx)
 	case s.IsSet("caller"):
@@ -142,18 +144,11 @@ func (s *session) showAuditLog(ctx context.Context) error {
 			if d.Skipped > 0 {
 				d.Detail += fmt.Sprintf(" (after %d more that failed)", d.Skipped)
 			}
-			cells := []string{
-				d.Caller.Name, string(d.Caller.Role), d.From, d.Outcome, orDash(d.Cluster), d.Request + " " + d.Detail,
-			}
-
-			fmt.Fprint(w, formatTime(d.At))
-			for _, cell := range cells {
-				fmt.Fprint(w, "\t", untrusted.Line(cell))
-			}
-			fmt.Fprintln(w)
+			rowf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", formatTime(d.At), d.Caller.Name, d.Caller.Role, d.From, d.Outcome,
+				orDash(d.Cluster), untrusted.Line(d.Request+" "+d.Detail))
 
 			for _, change := range d.Changes {
-				fmt.Fprintf(w, "\t\t\t\t\t\t  %s\n", untrusted.Line(change))
+				rowf(w, "\t\t\t\t\t\t  %s\n", untrusted.Line(change))
 			}
 		}
 	})

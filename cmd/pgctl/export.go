@@ -23,17 +23,16 @@ import (
 )
 
 func exportCommand() *command {
-	return clientCommand(&command{
+	return selectingCommand(&command{
 		Name: "export", Usage: "write the manifests of all clusters",
 		Description: withExamples(
 			"Prints one YAML document per cluster. With --dir, writes DIR/clusters/NAME.yaml instead, and\n"+
-				"unless --team is given also DIR/teams/NAME.yaml and DIR/settings.yaml. Secrets and deleted\n"+
+				"unless clusters are selected also DIR/teams/NAME.yaml and DIR/settings.yaml. Secrets and deleted\n"+
 				"clusters are not exported.",
 			"pgctl manifest export > clusters.yaml",
 			"pgctl manifest export --dir databases"),
 		Flags: []cli.Flag{
 			dirFlag("write files to `DIR`"),
-			teamFlag("export only the clusters of `TEAM`"),
 			&cli.BoolFlag{Name: "kubernetes", Usage: "write only the clusters, as resources for the Kubernetes adapter"},
 			&cli.BoolFlag{Name: "overwrite", Usage: "replace files in DIR that have other content"},
 		},
@@ -51,7 +50,7 @@ func export(ctx context.Context, s *session, _ []string) error {
 		return printExport(s, files)
 	}
 
-	if s.String("team") == "" && !s.Bool("kubernetes") {
+	if s.selector() == "" && !s.Bool("kubernetes") {
 		more, err := exportInstallation(ctx, s)
 		if err != nil {
 			return err
@@ -89,7 +88,7 @@ func exportClusters(ctx context.Context, s *session) (files []manifest, err erro
 	}
 
 	for _, c := range list.Clusters {
-		if c.Deleted || (s.IsSet("team") && c.Team != s.String("team")) {
+		if c.Deleted {
 			continue
 		}
 

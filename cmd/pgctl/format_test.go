@@ -43,6 +43,9 @@ func syntaxOf(l leaf) []string {
 	facts := []string{l.path}
 	for n, argument := range strings.Fields(l.ArgsUsage) {
 		facts = append(facts, fmt.Sprintf("%s: argument %d is %s", l.path, n+1, argument))
+		if isOptional(argument) { // a release that required it is served too
+			facts = append(facts, fmt.Sprintf("%s: argument %d is %s", l.path, n+1, strings.Trim(argument, "[]")))
+		}
 	}
 
 	for _, f := range l.allFlags() {

@@ -176,7 +176,7 @@ func printGitSources(s *session, out api.GitSources) error {
 	return s.print(out.Sources, func(w io.Writer) {
 		fmt.Fprintln(w, "NAME\tSTATE\tCOMMIT\tFILES\tTEAM\tBRANCH\tURL")
 		for _, g := range out.Sources {
-			fmt.Fprintf(w, "%s\t%s\t%.12s\t%d\t%s\t%s\t%s\n", g.Config.Name, g.Status.State, orDash(g.Status.Commit),
+			rowf(w, "%s\t%s\t%.12s\t%d\t%s\t%s\t%s\n", g.Config.Name, g.Status.State, orDash(g.Status.Commit),
 				len(g.Status.Files), orDash(g.Config.Team), orDash(g.Config.Branch), g.Config.URL)
 		}
 	})
@@ -226,7 +226,7 @@ func printGitStatus(w io.Writer, c model.GitConfig, status model.GitStatus) {
 		{"error", strings.ReplaceAll(status.Error, "\n", "; ")},
 	} {
 		if row[1] != "" {
-			fmt.Fprintf(w, "%s\t%s\n", row[0], row[1])
+			rowf(w, "%s\t%s\n", row[0], row[1])
 		}
 	}
 
@@ -234,7 +234,11 @@ func printGitStatus(w io.Writer, c model.GitConfig, status model.GitStatus) {
 		fmt.Fprintln(w, "\nFILE\tSTATE\tMESSAGE")
 	}
 	row := func(name string, state model.GitState, message string) {
-		fmt.Fprintf(w, "%s\t%s\t%s\n", name, state, strings.ReplaceAll(message, "\n", "\n\t\t"))
+		lines := strings.Split(message, "\n")
+		rowf(w, "%s\t%s\t%s\n", name, state, lines[0])
+		for _, line := range lines[1:] {
+			rowf(w, "\t\t%s\n", line)
+		}
 	}
 	for _, f := range status.Files {
 		row(f.Path, f.State, f.Message)

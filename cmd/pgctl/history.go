@@ -5,7 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"strings"
+	"slices"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -71,7 +71,7 @@ func printIncident(w io.Writer, i api.Incident, withEvents bool) {
 
 	row := func(label string, lines ...string) {
 		for _, line := range lines {
-			fmt.Fprintf(w, "  %s\t%s\n", label, untrusted.Line(line))
+			rowf(w, "  %s\t%s\n", label, untrusted.Line(line))
 			label = ""
 		}
 	}
@@ -130,21 +130,21 @@ func printTimelines(w io.Writer, d api.ClusterDetail, events []model.Event) {
 		if r.Switch > 0 {
 			at = fmt.Sprintf("%d@%s", r.Parent, r.Switch)
 		}
-		durations := []string{"-", "-", "-", "-", "-", "-"}
+		durations := cells{"-", "-", "-", "-", "-", "-"}
 		if p := r.Durations; p.Opening > 0 {
 			for i, t := range []time.Duration{p.Total(), p.Detection, p.BeforeRequest, p.Election, p.Promotion, p.Opening} {
 				durations[i] = t.Round(10 * time.Millisecond).String()
 			}
 		}
 
-		fmt.Fprintf(w, "%d\t%s\t%d\t%s\t%s\t%s\t%s\t%s\n", r.Timeline, r.At.UTC().Format(time.RFC3339), r.Epoch,
-			primary, r.State, at, strings.Join(durations, "\t"), r.Reason)
+		rowf(w, "%d\t%s\t%d\t%s\t%s\t%s\t%s\t%s\n", r.Timeline, r.At.UTC().Format(time.RFC3339), r.Epoch,
+			primary, r.State, at, durations, r.Reason)
 	}
 
 	for _, e := range events {
 		if e.Kind == model.EventTimelineForeign {
-			fmt.Fprintf(w, "-\t%s\t-\t%s\t%s%s\t%s\n",
-				e.At.UTC().Format(time.RFC3339), e.Instance, model.TimelineForeign, strings.Repeat("\t-", 7), e.Message)
+			rowf(w, "-\t%s\t-\t%s\t%s\t%s\t%s\n",
+				e.At.UTC().Format(time.RFC3339), e.Instance, model.TimelineForeign, slices.Repeat(cells{"-"}, 7), e.Message)
 		}
 	}
 }

@@ -114,7 +114,7 @@ func rebootHosts(ctx context.Context, s *session, hosts []string) error {
 			return s.print(plan, func(w io.Writer) {
 				fmt.Fprintln(w, "HOST\tSWITCHOVERS")
 				for _, name := range plan.Hosts {
-					fmt.Fprintf(w, "%s\t%s\n", name, strings.Join(plan.Primaries[name], ", "))
+					rowf(w, "%s\t%s\n", name, strings.Join(plan.Primaries[name], ", "))
 				}
 				for _, name := range plan.Hosts {
 					printStops(w, name, plan.Stops[name])
@@ -143,7 +143,7 @@ func listHosts(ctx context.Context, s *session, _ []string) error {
 		fmt.Fprintln(w, "NAME\tDATA CENTER\tADDRESS\tSERVER\tVERSION\tPOSTGRESQL\tSTATE\tLAST SEEN\t"+
 			"CPUS LEFT\tMEMORY LEFT\tSTORAGE LEFT\tDISK USED\tINSTANCES")
 		for _, h := range hosts {
-			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n",
+			rowf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n",
 				h.Name, orDash(h.DataCenter), h.Address, serverRole(h), orDash(h.Version),
 				orDash(postgresVersions(h)), orDash(hostState(h)), formatLastSeen(h.HeartbeatAgeMs), h.left(),
 				h.fullestDisk(), orDash(strings.Join(h.Instances, ",")))
@@ -194,7 +194,7 @@ func showHost(ctx context.Context, s *session, args []string) error {
 				lines = append(lines, [2]string{"second machine", h.Duplicate})
 			}
 			for _, line := range append(lines, h.roomLines()...) {
-				fmt.Fprintf(w, "%s\t%s\n", line[0], orDash(line[1]))
+				rowf(w, "%s\t%s\n", line[0], orDash(line[1]))
 			}
 		})
 	}

@@ -106,7 +106,7 @@ func (s *session) printKeys(keys ...api.Key) error {
 	return s.print(keys, func(w io.Writer) {
 		fmt.Fprintln(w, "KEY\tID\tPENDING\tHOSTS BEHIND")
 		for _, k := range keys {
-			fmt.Fprintf(w, "%s\t%.20s\t%s\t%s\n", k.Name, orDash(k.ID), orDash(k.Pending), orDash(strings.Join(k.Behind, ",")))
+			rowf(w, "%s\t%.20s\t%s\t%s\n", k.Name, orDash(k.ID), orDash(k.Pending), orDash(strings.Join(k.Behind, ",")))
 		}
 	})
 }

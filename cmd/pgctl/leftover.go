@@ -68,7 +68,7 @@ func printLeftover(w io.Writer, l api.Leftover) {
 		if d.Bytes > 0 {
 			size = model.FormatBytes(d.Bytes)
 		}
-		fmt.Fprintf(w, "  %s\t%s\t%s\n", d.Host, size, cmp.Or(d.Path, "(no answer)"))
+		rowf(w, "  %s\t%s\t%s\n", d.Host, size, cmp.Or(d.Path, "(no answer)"))
 	}
 	if l.Refusal != "" {
 		fmt.Fprintf(w, "  must stay: %s\n", l.Refusal)

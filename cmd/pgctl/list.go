@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/urfave/cli/v2"
+	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
@@ -42,11 +43,15 @@ func orNegative(n *int64) int64 {
 
 func listCommand() *command {
 	orders := slices.Sorted(maps.Keys(listOrders))
-	return clientCommand(&command{
+	return selectingCommand(&command{
 		Name: "list", Usage: "list clusters",
 		Description: withExamples("LOAD is the number of active sessions on the primary, and of its cores. RESTORABLE is "+
-			"the latest time to which a cluster can be restored.", "pgctl list", "pgctl list --team acme --sort load"),
-		Flags:  []cli.Flag{sortFlag("name", orders), teamFlag("list only the clusters of `TEAM`")},
+			"the latest time to which a cluster can be restored.", "pgctl list", "pgctl list --team acme --sort load",
+			"pgctl list -l 'env=prod,version<17' --show-labels"),
+		Flags: []cli.Flag{
+			sortFlag("name", orders),
+			&cli.BoolFlag{Name: "show-labels", Usage: "add the columns TEAM and LABELS"},
+		},
 		Prints: []any{[]listedCluster{}},
 	}, func(ctx context.Context, s *session, _ []string) error {
 		order := listOrders[s.String("sort")]
@@ -54,28 +59,22 @@ func listCommand() *command {
 			return usageError("cannot sort by %q", s.String("sort")).At("sort").WithHint("use %s", strings.Join(orders, ", "))
 		}
 
-		clusters, err := s.clustersOf(ctx, s.String("team"))
+		out, err := s.api.Clusters(ctx, client.ReadOptions{})
 		if err != nil {
 			return err
 		}
 		loads, _ := s.api.FleetLoad(ctx) // the list is of use without it
 
 		list := []listedCluster{}
-		for _, c := range clusters {
+		for _, c := range out.Clusters {
 			list = append(list, listedCluster{c, loads.Clusters[c.Name]})
 		}
 		slices.SortStableFunc(list, order)
-		return s.print(list, func(w io.Writer) { printClusters(w, list) })
+		return s.print(list, func(w io.Writer) { printClusters(w, list, s.Bool("show-labels")) })
 	})
 }
 
-// clustersOf returns the clusters of a team, or all if team is empty.
-func (s *session) clustersOf(ctx context.Context, team string) ([]api.ClusterSummary, error) {
-	out, err := s.api.Clusters(ctx, client.ReadOptions{})
-	return slices.DeleteFunc(out.Clusters, func(c api.ClusterSummary) bool { return team != "" && c.Team != team }), err
-}
-
-func printClusters(w io.Writer, list []listedCluster) {
+func printClusters(w io.Writer, list []listedCluster, showLabels bool) {
 	bytes := func(n *int64) string {
 		if n == nil {
 			return "-"
@@ -83,7 +82,15 @@ func printClusters(w io.Writer, list []listedCluster) {
 		return model.FormatBytes(*n)
 	}
 
-	fmt.Fprintln(w, "NAME\tHEALTH\tVERSION\tINSTANCES\tPORT\tPRIMARY\tSIZE\tLOAD\tLAG\tRESTORABLE\tSUMMARY")
+	identity := func(name, team, labels string) cells {
+		if showLabels {
+			return cells{name, orDash(team), orDash(labels)}
+		}
+		return cells{name}
+	}
+
+	rowf(w, "%s\tHEALTH\tVERSION\tINSTANCES\tPORT\tPRIMARY\tSIZE\tLOAD\tLAG\tRESTORABLE\tSUMMARY\n",
+		identity("NAME", "TEAM", "LABELS"))
 	for _, c := range list {
 		load := "-"
 		if c.Load.Cores > 0 {
@@ -94,7 +101,8 @@ func printClusters(w io.Writer, list []listedCluster) {
 		if !c.RestorableUntil.IsZero() {
 			restorable = c.RestorableUntil.UTC().Format(time.RFC3339)
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%d\t%s\t%s\t%s\t%s\t%s\t%s\n", c.Name, c.Health, version, c.Instances, c.Port,
+		rowf(w, "%s\t%s\t%s\t%d\t%d\t%s\t%s\t%s\t%s\t%s\t%s\n",
+			identity(c.Name, c.Team, labels.Set(c.Labels).String()), c.Health, version, c.Instances, c.Port,
 			orDash(c.Primary), bytes(c.SizeBytes), load, bytes(c.LagBytes), restorable, c.Summary)
 	}
 }

@@ -27,7 +27,7 @@ func operationGroup() *command {
 }
 
 func listOperationsCommand() *command {
-	return clientCommand(&command{
+	return selectingCommand(&command{
 		Name: "list", ArgsUsage: "[CLUSTER]", Usage: "list operations, or planned restarts and upgrades",
 		Description: withExamples(
 			"Lists the operations in progress, and the last five of each kind that have ended.\n\n"+
@@ -113,7 +113,7 @@ func listOperations(ctx context.Context, s *session, _ []string) error {
 				end := cmp.Or(op.Finished, time.Now())
 				took = model.FormatDuration(end.Sub(op.Started).Round(time.Second))
 			}
-			fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%s\t%s\t%s\n", op.ID, op.Cluster, op.Kind, op.Phase,
+			rowf(w, "%d\t%s\t%s\t%s\t%s\t%s\t%s\n", op.ID, op.Cluster, op.Kind, op.Phase,
 				formatTime(op.Created), took, op.Describe())
 		}
 	})

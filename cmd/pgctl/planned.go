@@ -65,7 +65,7 @@ func (s *session) listPlanned(ctx context.Context, cluster string) error {
 		fmt.Fprintln(w, "CLUSTER\tPENDING\tSTATE")
 		for _, c := range list {
 			m := c.Maintenance
-			fmt.Fprintf(w, "%s\t%s\t%s\n", c.Name, orDash(strings.Join(m.Pending, "; ")), m.Summary)
+			rowf(w, "%s\t%s\t%s\n", c.Name, orDash(strings.Join(m.Pending, "; ")), m.Summary)
 		}
 	})
 }

@@ -167,7 +167,7 @@ func (s *session) showServers(out api.Servers) error {
 			if v.RoundTripUs > 0 {
 				trip = (time.Duration(v.RoundTripUs) * time.Microsecond).Round(10 * time.Microsecond).String()
 			}
-			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n",
+			rowf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n",
 				v.Name, orDash(v.DataCenter), v.Address, v.Role, index, trip, formatLastSeen(v.LastContactMs))
 		}
 	})

@@ -101,7 +101,7 @@ func (s *session) movePrimary(ctx context.Context, m rebalance.Move) error {
 func printRebalancePlan(w io.Writer, plan rebalance.Plan) {
 	fmt.Fprintln(w, "HOST\tPRIMARIES\tPLANNED")
 	for _, h := range plan.Hosts {
-		fmt.Fprintf(w, "%s\t%d\t%d\n", h.Name, h.Before, h.After)
+		rowf(w, "%s\t%d\t%d\n", h.Name, h.Before, h.After)
 	}
 
 	fmt.Fprintln(w)

@@ -125,9 +125,9 @@ func printRecovered(w io.Writer, items []recovery.Recovered, dryRun bool) {
 		if dryRun && i.Changed() {
 			i.Outcome = "would be " + i.Outcome
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", i.Kind, i.Name, i.Outcome, orDash(i.Detail))
+		rowf(w, "%s\t%s\t%s\t%s\n", i.Kind, i.Name, i.Outcome, orDash(i.Detail))
 		for _, note := range i.Notes {
-			fmt.Fprintf(w, "\t\t\t%s\n", note)
+			rowf(w, "\t\t\t%s\n", note)
 		}
 	}
 }
@@ -138,9 +138,9 @@ func printRestored(w io.Writer, items []recovery.Recovered) {
 		if i.Kind != "cluster" {
 			continue
 		}
-		fmt.Fprintf(w, "%s\t%s\n", i.Name, cmp.Or(i.Result, string(i.Outcome)+": "+orDash(i.Detail)))
+		rowf(w, "%s\t%s\n", i.Name, cmp.Or(i.Result, string(i.Outcome)+": "+orDash(i.Detail)))
 		for _, note := range i.Notes {
-			fmt.Fprintf(w, "\t%s\n", note)
+			rowf(w, "\t%s\n", note)
 		}
 	}
 }

@@ -38,9 +38,9 @@ func (s *session) hostsWithRoom(ctx context.Context) ([]hostWithRoom, error) {
 }
 
 // left returns three cells with the CPUs, memory and storage that are neither reserved nor, for storage, in use.
-func (h hostWithRoom) left() string {
+func (h hostWithRoom) left() cells {
 	if h.Room == nil {
-		return "-\t-\t-"
+		return cells{"-", "-", "-"}
 	}
 
 	var pools []string
@@ -59,8 +59,10 @@ func (h hostWithRoom) left() string {
 		pools = append(pools, text)
 	}
 
-	return placement.CPU.Format(unreserved(h.Room.CPU)) + "\t" + placement.Memory.Format(unreserved(h.Room.Memory)) +
-		"\t" + orDash(strings.Join(pools, ", "))
+	return cells{
+		placement.CPU.Format(unreserved(h.Room.CPU)), placement.Memory.Format(unreserved(h.Room.Memory)),
+		orDash(strings.Join(pools, ", ")),
+	}
 }
 
 // unreserved returns what can still be reserved. For a resource that is not checked, that is what would be left without

@@ -187,7 +187,7 @@ func listSecrets(ctx context.Context, s *session, _ []string) error {
 	return s.print(out.Secrets, func(w io.Writer) {
 		fmt.Fprintln(w, "TEAM\tNAME\tKEYS\tUSED BY")
 		for _, e := range out.Secrets {
-			fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", orDash(string(e.Owner)), e.Name, strings.Join(e.Keys, ","),
+			rowf(w, "%s\t%s\t%s\t%s\n", orDash(string(e.Owner)), e.Name, strings.Join(e.Keys, ","),
 				orDash(strings.Join(e.UsedBy, ",")))
 		}
 	})

@@ -83,7 +83,7 @@ func printSettings(s *session, out api.Settings) error {
 	return s.print(out.Settings, func(w io.Writer) {
 		fmt.Fprintln(w, "KEY\tREVISION\tVALUE")
 		for _, e := range out.Settings {
-			fmt.Fprintf(w, "%s\t%d\t%s\n", e.Key, e.Revision, e.Value)
+			rowf(w, "%s\t%d\t%s\n", e.Key, e.Revision, e.Value)
 		}
 	})
 }
@@ -106,21 +106,7 @@ func applySettings(ctx context.Context, s *session, _ []string) error {
 	}
 
 	s.noteChange(len(out.Changes) > 0)
-	err = s.print(out, func(w io.Writer) {
-		if len(out.Changes) == 0 {
-			fmt.Fprintln(w, "the settings are up to date")
-		}
-		for _, c := range out.Changes {
-			if c.From == "" {
-				fmt.Fprintf(w, "+ %s: %s\n", c.Path, c.To)
-			} else {
-				fmt.Fprintf(w, "~ %s: %s -> %s\n", c.Path, c.From, c.To)
-			}
-		}
-		for _, text := range out.Warnings {
-			fmt.Fprintf(w, "warning: %s\n", text)
-		}
-	})
+	err = s.print(out, func(w io.Writer) { printSettingsPlan(w, out) })
 	if err != nil {
 		return err
 	}
@@ -129,6 +115,22 @@ func applySettings(ctx context.Context, s *session, _ []string) error {
 		return exitError(exitDifferent)
 	}
 	return nil
+}
+
+func printSettingsPlan(w io.Writer, out api.SettingsResult) {
+	if len(out.Changes) == 0 {
+		fmt.Fprintln(w, "the settings are up to date")
+	}
+	for _, c := range out.Changes {
+		if c.From == "" {
+			fmt.Fprintf(w, "+ %s: %s\n", c.Path, c.To)
+		} else {
+			fmt.Fprintf(w, "~ %s: %s -> %s\n", c.Path, c.From, c.To)
+		}
+	}
+	for _, text := range out.Warnings {
+		fmt.Fprintf(w, "warning: %s\n", text)
+	}
 }
 
 func setSetting(ctx context.Context, s *session, args []string) error {

@@ -65,7 +65,7 @@ func (s *session) printManifest(text string) error {
 func printServices(w io.Writer, c *model.Cluster) {
 	for _, s := range model.Services {
 		if port := c.PortOf(s); s.Pooled() && port != 0 {
-			fmt.Fprintf(w, "%s\t%s mode on port %d\n", s, c.Spec.Pooler.Mode, port)
+			rowf(w, "%s\t%s mode on port %d\n", s, c.Spec.Pooler.Mode, port)
 		}
 	}
 
@@ -74,46 +74,46 @@ func printServices(w io.Writer, c *model.Cluster) {
 		if v.Host != "" {
 			holder = " on " + v.Host
 		}
-		fmt.Fprintf(w, "virtual IP\t%s for the %s%s\n", v.Address, v.Service, holder)
+		rowf(w, "virtual IP\t%s for the %s%s\n", v.Address, v.Service, holder)
 	}
 }
 
 func printDetail(w io.Writer, d api.ClusterDetail) {
 	c := d.Cluster
-	fmt.Fprintf(w, "cluster\t%s\n", c.Name)
+	rowf(w, "cluster\t%s\n", c.Name)
 	if c.Namespace != "" {
-		fmt.Fprintf(w, "namespace\t%s\n", c.Namespace)
+		rowf(w, "namespace\t%s\n", c.Namespace)
 	}
 	if c.Team != "" {
-		fmt.Fprintf(w, "team\t%s\n", c.Team)
+		rowf(w, "team\t%s\n", c.Team)
 	}
 	if c.Source != model.Manual {
-		fmt.Fprintf(w, "source\t%s\n", c.Source)
+		rowf(w, "source\t%s\n", c.Source)
 	}
 
 	if c.UpgradePending() {
-		fmt.Fprintf(w, "upgrade\tto %d: %s\n", c.Status.Upgrade.To, c.Status.Upgrade.Phase)
+		rowf(w, "upgrade\tto %d: %s\n", c.Status.Upgrade.To, c.Status.Upgrade.Phase)
 		c.Spec.Version = c.Status.Upgrade.From
 	}
-	fmt.Fprintf(w, "postgresql\t%d on port %d\n", c.Spec.Version, c.Status.Port)
+	rowf(w, "postgresql\t%d on port %d\n", c.Spec.Version, c.Status.Port)
 	printReleases(w, d.Instances)
 	if c.Status.OSUser != 0 {
-		fmt.Fprintf(w, "OS user\t%s\n", c.Status.OSUser.Name())
+		rowf(w, "OS user\t%s\n", c.Status.OSUser.Name())
 	}
 	printServices(w, &c)
-	fmt.Fprintf(w, "spec\t%s, revision %d\n", english.Plural(c.Spec.Instances, "instance", ""), c.Revision)
+	rowf(w, "spec\t%s, revision %d\n", english.Plural(c.Spec.Instances, "instance", ""), c.Revision)
 	if c.Deleted != nil {
-		fmt.Fprintf(w, "deleted\t%s, data is kept for %s\n", c.Deleted.At.UTC().Format(time.RFC3339), c.Deleted.Keep)
+		rowf(w, "deleted\t%s, data is kept for %s\n", c.Deleted.At.UTC().Format(time.RFC3339), c.Deleted.Keep)
 	}
 
 	if l := d.Leadership; l != nil {
-		fmt.Fprintf(w, "leadership\t%s, epoch %d, %s mode\n", l.Phase, l.Epoch, l.Mode)
+		rowf(w, "leadership\t%s, epoch %d, %s mode\n", l.Phase, l.Epoch, l.Mode)
 		rule := l.EffectiveRule()
-		fmt.Fprintf(w, "sync rule\t%d of %d standbys (version %d)\n", rule.Acks, len(rule.Standbys), rule.Version)
+		rowf(w, "sync rule\t%d of %d standbys (version %d)\n", rule.Acks, len(rule.Standbys), rule.Version)
 	}
 	for _, i := range d.Instances {
 		if i.Live != nil && i.Live.DivergedWAL != nil {
-			fmt.Fprintf(w, "diverged WAL\t%s: %s on %s\n", i.Name, i.Live.DivergedWAL, i.Host)
+			rowf(w, "diverged WAL\t%s: %s on %s\n", i.Name, i.Live.DivergedWAL, i.Host)
 		}
 	}
 
@@ -136,7 +136,7 @@ func printReleases(w io.Writer, instances []api.InstanceDetail) {
 
 	running := api.InstancesByRelease(live)
 	for _, version := range slices.Sorted(maps.Keys(running)) {
-		fmt.Fprintf(w, "release\t%s on %s\n", version, strings.Join(running[version], ", "))
+		rowf(w, "release\t%s on %s\n", version, strings.Join(running[version], ", "))
 	}
 }
 
@@ -174,6 +174,6 @@ func printInstanceRow(w io.Writer, i api.InstanceDetail, leadership *model.Leade
 		note = strings.Join(notes, "; ")
 	}
 
-	fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n",
+	rowf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n",
 		i.Name, role, state, i.Host, orDash(i.DataCenter), timeline, lsn, lag, lastSeen, note)
 }

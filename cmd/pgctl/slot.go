@@ -47,7 +47,7 @@ func listSlotsCommand() *command {
 		return s.print(status.Slots, func(w io.Writer) {
 			fmt.Fprintln(w, "SLOT\tDATABASE\tPLUGIN\tSTATE\tLAG\tRETAINED\tPROTECTED ON\tNOTE")
 			for _, slot := range status.Slots {
-				fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", slot.Name, slot.Database, slot.Plugin,
+				rowf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", slot.Name, slot.Database, slot.Plugin,
 					orDash(string(slot.State)), model.FormatBytes(slot.Lag), model.FormatBytes(slot.Retained),
 					orDash(strings.Join(slot.ProtectedOn, ", ")),
 					strings.Trim(slot.DescribeGap()+"; "+strings.Join(slot.Unprotected, "; "), "; "))

@@ -5,8 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"maps"
-	"slices"
 	"strings"
 	"time"
 
@@ -19,26 +17,24 @@ import (
 )
 
 func statusCommand() *command {
-	return clientCommand(&command{
+	return selectingCommand(&command{
 		Name: "status", ArgsUsage: "[CLUSTER]", Usage: "show cluster health, problems and suggested fixes",
 		Description: withExamples(
 			"Exits with status 0 if healthy, 3 if degraded or being created, and 4 if down. The worst of the\n"+
 				"clusters shown decides, and none counts as healthy while a Raft server is missing. A warning\n"+
-				"changes nothing. Any daemon gives the view of the Raft leader, or says that its own is partial.",
+				"changes nothing. Any daemon gives the view of the Raft leader, or says that its own is partial.\n\n"+
+				"Of more than ten clusters, it shows those that need attention, and counts the others.",
 			"pgctl status",
 			"pgctl status --team acme",
+			"pgctl status -l env=prod --all",
 			"pgctl status shop -o json"),
-		Flags:  []cli.Flag{teamFlag("show only the clusters of `TEAM`")},
+		Flags:  []cli.Flag{allFlag("show each cluster, however many there are")},
 		Prints: []any{api.StatusResponse{}, api.Statuses{}},
 	}, showStatus)
 }
 
 // showStatus prints the health of one or all clusters and derives the exit status from the worst.
 func showStatus(ctx context.Context, s *session, args []string) error {
-	if len(args) == 1 && s.IsSet("team") {
-		return usageError("give either CLUSTER or --team")
-	}
-
 	var list []api.ClusterStatus
 	var value any
 	var installation *api.InstallationStatus
@@ -52,7 +48,7 @@ func showStatus(ctx context.Context, s *session, args []string) error {
 		value = out
 		raft = out.Raft
 	} else {
-		out, err := s.statusesOf(ctx, s.String("team"))
+		out, err := s.api.Statuses(ctx, client.ReadOptions{})
 		if err != nil {
 			return err
 		}
@@ -64,7 +60,14 @@ func showStatus(ctx context.Context, s *session, args []string) error {
 
 	err := s.print(value, func(w io.Writer) {
 		printPartial(w, list, installation)
-		printStatus(w, list)
+		switch {
+		case len(list) == 0 && s.selector() != "":
+			fmt.Fprintln(w, "no cluster has that health")
+		case len(list) > maxShownClusters && !s.Bool("all"):
+			printFleet(w, list)
+		default:
+			printStatus(w, list)
+		}
 		printInstallation(w, installation)
 		if installation == nil {
 			printRaft(w, raft)
@@ -94,28 +97,6 @@ func showStatus(ctx context.Context, s *session, args []string) error {
 		return exitError(exitDegraded)
 	}
 	return nil
-}
-
-// statusesOf returns the health of a team's clusters or, if team is empty, of the whole installation.
-func (s *session) statusesOf(ctx context.Context, team string) (api.Statuses, error) {
-	out, err := s.api.Statuses(ctx, client.ReadOptions{})
-	if err != nil || team == "" {
-		return out, err
-	}
-
-	owned, err := s.clustersOf(ctx, team)
-	if err != nil {
-		return out, err
-	}
-	if len(owned) == 0 { // a check with a misspelled team must not pass
-		return out, model.Errorf(model.CodeNotFound, "team %q has no cluster", team)
-	}
-
-	out.Installation = nil
-	out.Clusters = slices.DeleteFunc(out.Clusters, func(status api.ClusterStatus) bool {
-		return !slices.ContainsFunc(owned, func(c api.ClusterSummary) bool { return c.Name == status.Name })
-	})
-	return out, nil
 }
 
 // printPartial says if the status is not that of the Raft leader. i may be nil.
@@ -149,47 +130,52 @@ func printStatus(w io.Writer, list []api.ClusterStatus) {
 
 	several := len(list) > 1
 	for _, c := range list {
-		fmt.Fprintf(w, "%s: %s: %s\n", c.Name, c.Health, c.Summary)
-		for n, p := range c.Problems {
-			if n > 0 || p.Level == api.LevelWarning { // otherwise it is the summary
-				fmt.Fprintf(w, "  %s: %s\n", p.Level, untrusted.Line(p.Message))
-			}
-			if !several || !p.SilentHost {
-				printDiagnosis(w, p)
-			}
-		}
-		if c.Waiting != "" {
-			fmt.Fprintf(w, "  controller: %s\n", untrusted.Line(c.Waiting))
-		}
-		for _, p := range c.Activity {
-			fmt.Fprintf(w, "  in progress: %s\n", p.Message)
-		}
-
-		if c.Backups != "" || c.Health != api.LevelStopped {
-			fmt.Fprintf(w, "  backups: %s\n", cmp.Or(c.Backups, noBackups))
-		}
-		if !several && c.Backups != "" {
-			printNextRuns(w, c.NextRuns)
-		}
-		for _, slot := range c.Slots {
-			fmt.Fprintf(w, "  slot %s\n", slot.Describe())
-		}
-		for _, r := range c.PubSub {
-			fmt.Fprintf(w, "  %s\n", r.Describe())
-		}
-		printFullestDisk(w, c.Disks)
-		if c.Volumes != "" {
-			fmt.Fprintf(w, "  volumes: %s\n", c.Volumes)
-		}
-
-		printMaintenance(w, c.Name, c.Maintenance)
-		for _, note := range c.Notes {
-			fmt.Fprintf(w, "  note: %s\n", note)
-		}
+		printClusterStatus(w, c, several)
 	}
 
 	if several {
 		printTotals(w, list)
+	}
+}
+
+// printClusterStatus prints the health of a cluster. Among several, it leaves an unreachable host to printTotals.
+func printClusterStatus(w io.Writer, c api.ClusterStatus, several bool) {
+	fmt.Fprintf(w, "%s: %s: %s\n", c.Name, c.Health, c.Summary)
+	for n, p := range c.Problems {
+		if n > 0 || p.Level == api.LevelWarning { // otherwise it is the summary
+			fmt.Fprintf(w, "  %s: %s\n", p.Level, untrusted.Line(p.Message))
+		}
+		if !several || !p.SilentHost {
+			printDiagnosis(w, p)
+		}
+	}
+	if c.Waiting != "" {
+		fmt.Fprintf(w, "  controller: %s\n", untrusted.Line(c.Waiting))
+	}
+	for _, p := range c.Activity {
+		fmt.Fprintf(w, "  in progress: %s\n", p.Message)
+	}
+
+	if c.Backups != "" || c.Health != api.LevelStopped {
+		fmt.Fprintf(w, "  backups: %s\n", cmp.Or(c.Backups, noBackups))
+	}
+	if !several && c.Backups != "" {
+		printNextRuns(w, c.NextRuns)
+	}
+	for _, slot := range c.Slots {
+		fmt.Fprintf(w, "  slot %s\n", slot.Describe())
+	}
+	for _, r := range c.PubSub {
+		fmt.Fprintf(w, "  %s\n", r.Describe())
+	}
+	printFullestDisk(w, c.Disks)
+	if c.Volumes != "" {
+		fmt.Fprintf(w, "  volumes: %s\n", c.Volumes)
+	}
+
+	printMaintenance(w, c.Name, c.Maintenance)
+	for _, note := range c.Notes {
+		fmt.Fprintf(w, "  note: %s\n", note)
 	}
 }
 
@@ -254,32 +240,5 @@ func printDiagnosis(w io.Writer, p api.Problem) {
 	}
 	if p.Runbook != "" {
 		fmt.Fprintf(w, "    runbook      %s\n", p.Runbook)
-	}
-}
-
-func printTotals(w io.Writer, list []api.ClusterStatus) {
-	clusters := map[api.Level]int{}
-	silent := map[string][]api.Problem{}
-	for _, c := range list {
-		clusters[c.Health]++
-		for _, p := range c.Problems {
-			if p.SilentHost {
-				silent[p.Host] = append(silent[p.Host], p)
-			}
-		}
-	}
-
-	var totals []string
-	for _, level := range api.Levels {
-		if clusters[level] > 0 {
-			totals = append(totals, fmt.Sprintf("%d %s", clusters[level], level))
-		}
-	}
-	fmt.Fprintf(w, "\n%d clusters: %s\n", len(list), strings.Join(totals, ", "))
-
-	for _, host := range slices.Sorted(maps.Keys(silent)) {
-		fmt.Fprintf(w, "host %s is unreachable, which affects %d of them\n", host, len(silent[host]))
-		first := silent[host][0]
-		printDiagnosis(w, api.Problem{Reason: first.Reason, Hint: first.Hint, Runbook: first.Runbook})
 	}
 }

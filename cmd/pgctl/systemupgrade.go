@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/urfave/cli/v2"
@@ -59,12 +60,14 @@ func minorUpgradeCommand() *command {
 				"The restart of PgBouncer disconnects the clients of a pooler. Each cluster restarts in its\n"+
 				"maintenance window; if one has to wait for that, the exit status is 11.\n\n"+
 				"With --reboot, each host whose packages of any kind have changed since it booted is rebooted first, as\n"+
-				"by pgctl host reboot. After an interruption, the same command continues.",
+				"by pgctl host reboot. After an interruption, the same command continues.\n\n"+
+				"With --selector or --team, all hosts get the packages, but only those clusters restart.",
 			"pgctl upgrade minor --dry-run",
+			"pgctl upgrade minor -l env=dev",
 			"pgctl upgrade minor --reboot",
 			"pgctl upgrade minor --now"),
 		Effect: disrupts,
-		Flags: append(fleetFlags(), nowFlag(),
+		Flags: append(slices.Concat(fleetFlags(), selectorFlags()), nowFlag(),
 			&cli.BoolFlag{Name: "reboot", Usage: "also reboot the hosts whose packages have changed since they booted"},
 			forceFlag(),
 			&cli.BoolFlag{Name: "ignore-slots", Usage: "upgrade even if logical replication slots would stop working"}),
@@ -72,7 +75,7 @@ func minorUpgradeCommand() *command {
 		Run: func(ctx context.Context, s *session, _ []string) error {
 			return s.upgradeHosts(ctx, fleet.UpgradeOptions{
 				Postgres: true, Now: s.Bool("now"), IgnoreSlots: s.Bool("ignore-slots"),
-				Reboot: s.Bool("reboot"), Force: s.Bool("force"),
+				Reboot: s.Bool("reboot"), Force: s.Bool("force"), Selector: s.selector(),
 			})
 		},
 	}
@@ -107,7 +110,7 @@ func printUpgradePlan(out io.Writer, plan []fleet.HostUpgrade) {
 		if c.Reboot {
 			steps = append(steps, "reboot")
 		}
-		fmt.Fprintf(out, "%s\t%s\t%s\n", c.Host, cmp.Or(strings.Join(steps, ", "), "restart"), c.Reason)
+		rowf(out, "%s\t%s\t%s\n", c.Host, cmp.Or(strings.Join(steps, ", "), "restart"), c.Reason)
 	}
 	for _, c := range plan {
 		printStops(out, c.Host, c.Stops)

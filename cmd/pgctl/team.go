@@ -54,7 +54,7 @@ func printTeams(s *session, out api.Teams) error {
 	return s.print(out, func(w io.Writer) {
 		fmt.Fprintln(w, "TEAM\tMEMBERS\tSUPERUSERS\tPROBLEM")
 		for _, t := range out.Teams {
-			fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", t.ID,
+			rowf(w, "%s\t%s\t%s\t%s\n", t.ID,
 				orDash(strings.Join(t.Members, ",")), orDash(strings.Join(t.Superusers, ",")), orDash(t.Problem))
 		}
 

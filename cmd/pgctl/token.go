@@ -88,7 +88,7 @@ func printTokens(s *session, out api.Tokens) error {
 	return s.print(out.Tokens, func(w io.Writer) {
 		fmt.Fprintln(w, "NAME\tROLE\tTEAM\tCREATED\tEXPIRES")
 		for _, t := range out.Tokens {
-			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", t.Name, t.Role, orDash(t.Team),
+			rowf(w, "%s\t%s\t%s\t%s\t%s\n", t.Name, t.Role, orDash(t.Team),
 				t.Created.Local().Format(time.DateOnly), formatTime(t.Expires))
 		}
 	})

@@ -161,7 +161,7 @@ func printChanges(w io.Writer, cluster, since string, out api.DataChanges) {
 			statement = s.Statement
 		}
 
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%.60s\n", c.ID, c.Time.Format(time.RFC3339), c.Kind,
+		rowf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%.60s\n", c.ID, c.Time.Format(time.RFC3339), c.Kind,
 			untrusted.Line(c.Database), untrusted.Line(c.Describe()), rows, untrusted.Line(by), untrusted.Line(statement))
 	}
 

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"io"
 
 	"github.com/pgctl/pgctl/provision/fleet"
@@ -37,10 +36,10 @@ func uninstallHosts(ctx context.Context, s *session, hosts []string) error {
 			return s.print(plans, func(w io.Writer) {
 				for _, p := range plans {
 					if len(p.Steps) == 0 {
-						fmt.Fprintf(w, "%s\tnothing to do\n", p.Host)
+						rowf(w, "%s\tnothing to do\n", p.Host)
 					}
 					for _, step := range p.Steps {
-						fmt.Fprintf(w, "%s\t%s\n", p.Host, step)
+						rowf(w, "%s\t%s\n", p.Host, step)
 					}
 				}
 			})

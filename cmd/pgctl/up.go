@@ -186,7 +186,7 @@ func (s *session) printHostPlans(plans []fleet.HostPlan) error {
 	return s.print(plans, func(w io.Writer) {
 		fmt.Fprintln(w, "HOST\tSERVER\tACTIONS")
 		for _, p := range plans {
-			fmt.Fprintf(w, "%s\t%s\t%s\n", p.Host, yesOrDash(p.Server), p.Summary())
+			rowf(w, "%s\t%s\t%s\n", p.Host, yesOrDash(p.Server), p.Summary())
 		}
 	})
 }

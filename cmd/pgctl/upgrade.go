@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"slices"
 
@@ -134,12 +133,12 @@ func showUpgrade(ctx context.Context, s *session, args []string) error {
 		row := func(label string, values ...string) {
 			for _, value := range values {
 				if value != "" {
-					fmt.Fprintf(w, "%s\t%s\n", label, value)
+					rowf(w, "%s\t%s\n", label, value)
 				}
 			}
 		}
 
-		fmt.Fprintf(w, "upgrade\tPostgreSQL %d to %d\n", u.From, u.To)
+		rowf(w, "upgrade\tPostgreSQL %d to %d\n", u.From, u.To)
 		row("phase", string(u.Phase))
 		row("instance", u.Instance)
 		for _, op := range all.Operations {
@@ -161,9 +160,9 @@ func showUpgrade(ctx context.Context, s *session, args []string) error {
 		}
 
 		if u.Downtime > 0 {
-			fmt.Fprintf(w, "downtime\t%.1f s\n", u.Downtime)
+			rowf(w, "downtime\t%.1f s\n", u.Downtime)
 		} else if expected := api.ExpectedDowntime(c); expected > 0 {
-			fmt.Fprintf(w, "downtime\tabout %s; pg_upgrade took %.1f s on a copy of %s\n",
+			rowf(w, "downtime\tabout %s; pg_upgrade took %.1f s on a copy of %s\n",
 				expected, u.Report.Seconds, model.FormatBytes(u.Report.Size))
 		}
 		if !u.In(model.UpgradeCompleted) && !c.Spec.OnlineUpgrade {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"os"
 	"strings"
 
 	"github.com/urfave/cli/v2"
@@ -12,14 +11,13 @@ import (
 	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/node/features"
 	"github.com/pgctl/pgctl/node/features/gitsync"
-	"github.com/pgctl/pgctl/node/features/gitsync/fetch"
 )
 
 func validateCommand() *command {
 	return &command{
 		Name: "validate", ArgsUsage: "-f FILE|DIR|-", Usage: "check manifests without a daemon",
 		Description: withExamples(
-			"Reads a directory recursively, as a git source does, and exits with status 2 if a file is invalid.\n"+
+			"Reads a directory as apply and a git source do, and exits with status 2 if a file is invalid.\n"+
 				"Only pgctl diff can check what depends on the installation: the names and values of most\n"+
 				"PostgreSQL parameters, secrets, and changes that are refused.",
 			"pgctl manifest validate -f databases/"),
@@ -65,24 +63,4 @@ func validate(_ context.Context, s *session, _ []string) error {
 		return usageError("not all manifests are valid")
 	}
 	return nil
-}
-
-// readFiles is like readManifests, but searches a directory recursively.
-func readFiles(path string, stdin io.Reader) ([]fetch.File, error) {
-	if info, err := os.Stat(path); path == "-" || err != nil || !info.IsDir() {
-		found, err := readManifests(path, stdin)
-		if err != nil {
-			return nil, err
-		}
-		return []fetch.File{{Path: found[0].name, Data: found[0].text}}, nil
-	}
-
-	files, err := fetch.ReadDir(path)
-	if err != nil {
-		return nil, usageError("%w", err).At("file")
-	}
-	if len(files) == 0 {
-		return nil, usageError("%s contains no *.yaml, *.yml or *.json files", path).At("file")
-	}
-	return files, nil
 }

@@ -73,7 +73,7 @@ func printVirtualIPPools(s *session, out api.VirtualIPPools) error {
 	return s.print(out.Pools, func(w io.Writer) {
 		fmt.Fprintln(w, "NAME\tRANGE\tSUBNET\tALLOCATED\tHOSTS")
 		for _, p := range out.Pools {
-			fmt.Fprintf(w, "%s\t%s-%s\t%s\t%d\t%s\n",
+			rowf(w, "%s\t%s-%s\t%s\t%d\t%s\n",
 				p.Name, p.First, p.Last, p.Subnet, len(p.Allocated), orDash(strings.Join(p.Hosts, ",")))
 		}
 	})

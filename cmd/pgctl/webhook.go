@@ -126,7 +126,7 @@ func printWebhooks(s *session, out api.Webhooks) error {
 			if !h.Delivered.IsZero() {
 				delivered = formatTime(h.Delivered)
 			}
-			fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%s\t%s\n", h.Owner, orDash(string(h.Format)),
+			rowf(w, "%s\t%s\t%s\t%d\t%s\t%s\n", h.Owner, orDash(string(h.Format)),
 				orDash(strings.Join(h.Events, ",")), h.Pending, delivered, orDash(h.Error))
 		}
 	})

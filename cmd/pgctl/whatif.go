@@ -58,7 +58,7 @@ func printLosses(w io.Writer, losses []api.Loss) {
 			}
 			return orDash(strings.Join(names, ","))
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", l, formatQuorum(l),
+		rowf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", l, formatQuorum(l),
 			list(func(c api.ClusterLoss) bool { return c.Outcome == api.LossFailsOver }),
 			list(func(c api.ClusterLoss) bool { return c.Risk != "" }),
 			list(func(c api.ClusterLoss) bool { return c.Outcome == api.LossStops }),
@@ -102,7 +102,7 @@ func printLoss(w io.Writer, l api.Loss) {
 			outcome += "; AT RISK: " + c.Risk
 		}
 
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", c.Name, commits, orDash(strings.Join(c.RoomOn, ",")), outcome)
+		rowf(w, "%s\t%s\t%s\t%s\n", c.Name, commits, orDash(strings.Join(c.RoomOn, ",")), outcome)
 	}
 
 	separator := "\n"

@@ -24,6 +24,11 @@ func Escape(text string) string {
 // Line is like Escape, and also replaces each run of white space with one blank, so that text cannot forge other lines.
 func Line(text string) string { return Escape(strings.Join(strings.Fields(text), " ")) }
 
+var cellEscaper = strings.NewReplacer("\n", `\u000a`, "\t", `\u0009`)
+
+// Cell is like Escape, and also escapes newlines and tabs, so that text stays within one cell of a table.
+func Cell(text string) string { return cellEscaper.Replace(Escape(text)) }
+
 // Shorten returns text if it has at most limit bytes. Otherwise it returns as many whole characters as fit into limit
 // together with an ellipsis.
 func Shorten(text string, limit int) string {

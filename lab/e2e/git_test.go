@@ -2,6 +2,8 @@ package e2e
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -74,6 +76,15 @@ func TestGitSync(t *testing.T) {
 	if mustRun(t, "manifest", "git", "run", "infra"); storedCluster(t, "git-app").Revision != revision {
 		t.Error("an unchanged commit changed the cluster")
 	}
+
+	// A viewer sees what a merge would do.
+	checkout := t.TempDir()
+	if err := os.WriteFile(filepath.Join(checkout, "app.yaml"), []byte(withWorkMem("9MB")), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	viewer := createToken(t, "git-reviewer", "--role", "viewer", "--team", "acme")
+	wantOutput(t, mustFail(t, "", "diff", "-f", checkout, "--source", "infra", "--token-file", viewer),
+		"git-app differs in spec.postgresql.parameters.work_mem", "(cluster git-old)", "will be deleted")
 
 	// Manual changes need a flag, and are drift.
 	wantOutput(t, mustFail(t, withWorkMem("7MB"), "apply", "-f", "-"), "is managed by git:infra")

@@ -185,7 +185,11 @@ func (d *patchDay) checkRestartsAndScaling() {
 }
 
 func (d *patchDay) checkUpgradeOutsideWindow() {
-	announced := map[string]promise.Announced{"solo": once, "pair": once, "trio": once, "jobs": once}
+	d.planned("upgrade minor of one cluster", map[string]promise.Announced{"solo": once}, func() {
+		d.wantOutput(d.mustRunSSH("upgrade", "minor", "-l", "name=solo"), "of 3 hosts", "restarted 1 cluster")
+	})
+
+	announced := map[string]promise.Announced{"pair": once, "trio": once, "jobs": once}
 	d.planned("upgrade minor", announced, func() {
 		d.checkShown("docs/guides/patching.md", "pgctl upgrade minor", d.upgradeOutsideWindow())
 	})

@@ -80,6 +80,7 @@ func Options(d Deps) server.Options {
 		CaughtUp:            d.CaughtUp,
 		RateLimit:           d.Config.RequestLimit,
 		IdentifyCertificate: d.Verifier.Caller,
+		HealthOf:            d.reporter().healthOf,
 		Forwarder:           forwarder,
 	}
 }

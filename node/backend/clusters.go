@@ -19,6 +19,7 @@ func (h *handlers) listClusters(w http.ResponseWriter, _ *http.Request, view ser
 		summary := api.ClusterSummary{
 			Name:      c.Name,
 			Team:      c.Team,
+			Labels:    c.Labels,
 			Version:   c.Spec.Version,
 			Instances: c.Spec.Instances,
 			Port:      c.Status.Port,

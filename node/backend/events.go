@@ -50,6 +50,11 @@ func (h *handlers) listEvents(w http.ResponseWriter, r *http.Request) error {
 		return view.NotFound(cluster)
 	}
 
+	view, err = server.Select(w, r, view)
+	if err != nil {
+		return err
+	}
+
 	list, omitted := view.EventsSince(since, after, cluster, limit)
 	if follow {
 		streamEvents(w, r, view, list, after)
@@ -86,10 +91,11 @@ func streamEvents(w http.ResponseWriter, r *http.Request, view server.View, list
 			}
 		}
 
-		view, err = server.CurrentView(r.Context(), false)
+		latest, err := server.CurrentView(r.Context(), false)
 		if err != nil {
 			return
 		}
+		view = latest.SelectedAs(view)
 		list = view.Events(after, cluster, maxEvents)
 	}
 }

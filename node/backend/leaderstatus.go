@@ -59,6 +59,15 @@ func (r Reporter) StatusFromLeader(ctx context.Context, state *fsm.State, c *mod
 	return report.Clusters[0]
 }
 
+// healthOf implements server.Options.HealthOf with the judgment of the Raft leader.
+func (r Reporter) healthOf(ctx context.Context, state *fsm.State, clusters []string) map[string]api.Level {
+	levels := map[string]api.Level{}
+	for _, c := range r.report(ctx, state, statusRequest{Clusters: clusters}).Clusters {
+		levels[c.Name] = c.Health
+	}
+	return levels
+}
+
 func (r Reporter) report(ctx context.Context, state *fsm.State, request statusRequest) Report {
 	if r.Store.IsLeader() {
 		return r.ownReport(ctx, state, request)

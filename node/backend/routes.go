@@ -118,17 +118,18 @@ func (h *handlers) clusterRoutes() []server.Route {
 func (h *handlers) crossClusterRoutes() []server.Route {
 	return []server.Route{
 		{
-			Method: "GET", Path: "/clusters", Role: model.Viewer, ForHosts: true, Handler: server.WithView(h.listClusters),
+			Method: "GET", Path: "/clusters", Role: model.Viewer, ForHosts: true, Handler: server.WithSelection(h.listClusters),
 			Doc: server.Doc{
 				ID: "listClusters", Summary: "List clusters with their health", Blocking: true, Response: api.Clusters{},
+				Params: []string{server.SelectorDoc},
 			},
 		},
 		{
-			Method: "GET", Path: "/status", Role: model.Viewer, ForHosts: true, Handler: server.WithView(h.listStatuses),
+			Method: "GET", Path: "/status", Role: model.Viewer, ForHosts: true, Handler: server.WithSelection(h.listStatuses),
 			Doc: server.Doc{
 				ID: "getStatus", Summary: "List the health of all clusters, worst first", Blocking: true,
 				Response: api.Statuses{},
-				Params:   []string{"clusters=true: false leaves only the health of the installation"},
+				Params:   []string{"clusters=true: false leaves only the health of the installation", server.SelectorDoc},
 			},
 		},
 		{Method: "GET", Path: "/rebalance", Role: model.Viewer, OnServer: true, Handler: h.planRebalance, Doc: server.Doc{
@@ -167,7 +168,7 @@ func (h *handlers) crossClusterRoutes() []server.Route {
 					"application/json": api.Events{}, "application/x-ndjson": model.Event{}, "text/event-stream": "the same events",
 				},
 				Params: []string{
-					"after=0: only events with a higher index", "cluster: only events of this cluster",
+					"after=0: only events with a higher index", "cluster: only events of this cluster", server.SelectorDoc,
 					server.SinceDoc, "limit=200: default 200, or all with since",
 					"follow=true: stream JSON lines or, by Accept, server-sent events",
 				},

@@ -260,7 +260,7 @@ func (h *handlers) listStatuses(w http.ResponseWriter, r *http.Request, view ser
 	}
 
 	out := api.Statuses{Meta: view.Meta, Clusters: report.Clusters, Raft: report.raftProblems()}
-	if server.CallerFrom(r.Context()).Team == "" {
+	if server.CallerFrom(r.Context()).Team == "" && !view.IsNarrowed() {
 		out.Installation = &report.Installation
 	}
 

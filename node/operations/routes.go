@@ -16,9 +16,11 @@ import (
 func Routes(store fsm.Store, kinds Kinds) []server.Route {
 	h := handlers{store, kinds}
 	routes := []server.Route{
-		{Method: "GET", Path: "/operations", Role: model.Viewer, Handler: server.WithView(h.list), Doc: server.Doc{
+		{Method: "GET", Path: "/operations", Role: model.Viewer, Handler: server.WithSelection(h.list), Doc: server.Doc{
 			ID: "listOperations", Summary: "List active and recent operations", Blocking: true, Response: api.Operations{},
-			Params: []string{"cluster: only those of this cluster", "active=true: only those that have not ended"},
+			Params: []string{
+				"cluster: only those of this cluster", "active=true: only those that have not ended", server.SelectorDoc,
+			},
 		}},
 		{Method: "GET", Path: "/operations/{id}", Role: model.Viewer, Handler: server.WithView(h.get), Doc: server.Doc{
 			ID: "getOperation", Summary: "Get an operation", Blocking: true, Response: api.OperationResult{},
@@ -52,7 +54,7 @@ func (h handlers) list(w http.ResponseWriter, r *http.Request, view server.View)
 	name := r.URL.Query().Get("cluster")
 	onlyActive := r.URL.Query().Get("active") == "true"
 	all := slices.DeleteFunc(view.State.Operations(name), func(op model.Operation) bool {
-		return !isVisible(r, view.State, op) || (onlyActive && !op.Active())
+		return !isVisible(r, view.State, op) || !view.Selects(op.Cluster) || (onlyActive && !op.Active())
 	})
 
 	if name != "" && len(all) == 0 {

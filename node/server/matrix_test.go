@@ -32,6 +32,7 @@ var bodies = map[string]string{
 	"POST /import-plan":                    `{"name": "new", "team": "acme", "standby": {"hosts": "127.0.0.1"}}`,
 	"POST /git-sources":                    `{"config": {"name": "new", "team": "acme", "url": "https://example.org/a"}}`,
 	"PUT /webhooks/{team}":                 `{"url": "https://example.org/s3cret"}`,
+	"POST /git-sources/{name}/preview":     `{"files": []}`,
 	"POST /git-sources/{name}/run":         `{}`,
 
 	"POST /instances/{name}/processes/{pid}/cancel":    `{}`,

@@ -228,6 +228,7 @@ paths:
       summary: List clusters with their health
       security: [{certificate: [viewer]}, {token: [viewer]}]
       parameters:
+        - {name: selector, in: query, description: 'only the clusters that match this Kubernetes label selector, which also knows the keys name, team, version and health; not found if none would match whatever its health', schema: {type: string}}
         - {$ref: '#/components/parameters/index'}
         - {$ref: '#/components/parameters/wait'}
         - {$ref: '#/components/parameters/consistent'}
@@ -562,12 +563,15 @@ paths:
       security: [{certificate: [viewer]}, {token: [viewer]}]
       parameters:
         - {name: name, in: path, required: true, schema: {type: string}}
+        - {name: afterDatabase, in: query, description: from next of the previous page; a page has up to 200 databases, schema: {type: string}}
+        - {name: afterRole, in: query, description: 'from next of the previous page; a page has up to 1,000 roles', schema: {type: string}}
       responses:
         "200":
           description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/Databases'}}
+        "400": {$ref: '#/components/responses/Invalid'}
         "401": {$ref: '#/components/responses/Unauthorized'}
         "403": {$ref: '#/components/responses/Forbidden'}
         "404": {$ref: '#/components/responses/NotFound'}
@@ -1007,12 +1011,15 @@ paths:
       security: [{certificate: [viewer]}, {token: [viewer]}]
       parameters:
         - {name: name, in: path, required: true, schema: {type: string}}
+        - {name: afterDatabase, in: query, description: from next of the previous page; a page has up to 200 databases, schema: {type: string}}
+        - {name: afterRole, in: query, description: 'from next of the previous page; a page has up to 1,000 roles', schema: {type: string}}
       responses:
         "200":
           description: OK
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/Roles'}}
+        "400": {$ref: '#/components/responses/Invalid'}
         "401": {$ref: '#/components/responses/Unauthorized'}
         "403": {$ref: '#/components/responses/Forbidden'}
         "404": {$ref: '#/components/responses/NotFound'}
@@ -1429,6 +1436,7 @@ paths:
       parameters:
         - {name: after, in: query, description: only events with a higher index, schema: {type: integer}}
         - {name: cluster, in: query, description: only events of this cluster, schema: {type: string}}
+        - {name: selector, in: query, description: 'only the clusters that match this Kubernetes label selector, which also knows the keys name, team, version and health; not found if none would match whatever its health', schema: {type: string}}
         - {name: since, in: query, description: 'an RFC 3339 time, or a duration before now', schema: {type: string, examples: [2h]}}
         - {name: limit, in: query, description: 'default 200, or all with since', schema: {type: integer}}
         - {name: follow, in: query, description: 'stream JSON lines or, by Accept, server-sent events', schema: {type: boolean}}
@@ -1535,6 +1543,31 @@ paths:
         "404": {$ref: '#/components/responses/NotFound'}
         "409": {$ref: '#/components/responses/Conflict'}
         "422": {$ref: '#/components/responses/Refused'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
+  /git-sources/{name}/preview:
+    post:
+      operationId: previewGitSource
+      summary: Plan the run that would follow if some files were committed
+      security: [{certificate: [viewer]}, {token: [viewer]}]
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/GitPreviewRequest'}}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/GitSource'}}
+        "400": {$ref: '#/components/responses/Invalid'}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "413": {$ref: '#/components/responses/TooLarge'}
         "429": {$ref: '#/components/responses/TooMany'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Error'}
@@ -2343,6 +2376,7 @@ paths:
       parameters:
         - {name: cluster, in: query, description: only those of this cluster, schema: {type: string}}
         - {name: active, in: query, description: only those that have not ended, schema: {type: boolean}}
+        - {name: selector, in: query, description: 'only the clusters that match this Kubernetes label selector, which also knows the keys name, team, version and health; not found if none would match whatever its health', schema: {type: string}}
         - {$ref: '#/components/parameters/index'}
         - {$ref: '#/components/parameters/wait'}
         - {$ref: '#/components/parameters/consistent'}
@@ -2811,6 +2845,7 @@ paths:
       security: [{certificate: [viewer]}, {token: [viewer]}]
       parameters:
         - {name: clusters, in: query, description: false leaves only the health of the installation, schema: {type: boolean}}
+        - {name: selector, in: query, description: 'only the clusters that match this Kubernetes label selector, which also knows the keys name, team, version and health; not found if none would match whatever its health', schema: {type: string}}
         - {$ref: '#/components/parameters/index'}
         - {$ref: '#/components/parameters/wait'}
         - {$ref: '#/components/parameters/consistent'}
@@ -3933,6 +3968,7 @@ components:
         summary: {type: string, description: one sentence}
         hosts: {type: array, items: {type: string}, description: sorted}
         deleted: {type: boolean}
+        labels: {type: object, additionalProperties: {type: string}}
         releases: {type: array, items: {type: string}, description: '`releases` are those of PostgreSQL that the instances run, such as "15.18", sorted and without duplicates.'}
         lastBackup: {type: string, format: date-time, description: end of the newest base backup; absent if there is none}
         restorableUntil: {type: string, format: date-time, description: '`restorableUntil` is the latest time to which the cluster can be restored; absent if there is none.'}
@@ -4198,6 +4234,7 @@ components:
         cluster: {type: string}
         databases: {type: array, items: {$ref: '#/components/schemas/DatabaseInfo'}, description: 'by name, without the templates'}
         truncated: {type: boolean, description: there are more}
+        next: {$ref: '#/components/schemas/InventoryPage', description: the parameters of the request for them}
         clientsProblem: {type: string, description: '`clientsProblem` is why the last client of each database is unknown.'}
     Deletion:
       type: object
@@ -4512,6 +4549,19 @@ components:
         name: {type: string}
         state: {type: string, enum: [pending, synced, drifted, failed, skipped]}
         message: {type: string, description: why it still exists}
+    GitPreviewFile:
+      type: object
+      description: GitPreviewFile is a file that is not committed yet.
+      required: [path, data]
+      properties:
+        path: {type: string, description: relative to the directory of the source}
+        data: {type: string, contentEncoding: base64}
+    GitPreviewRequest:
+      type: object
+      description: GitPreviewRequest is the body of POST /v1/git-sources/{name}/preview.
+      required: [files]
+      properties:
+        files: {type: array, items: {$ref: '#/components/schemas/GitPreviewFile'}, description: all manifests in the directory of the source; what they lack counts as removed}
     GitRun:
       type: object
       description: GitRun holds permissions that apply to one synchronization.
@@ -4891,6 +4941,13 @@ components:
       properties:
         instance: {type: string}
         host: {type: string}
+    InventoryPage:
+      type: object
+      description: 'InventoryPage is a part of the lists of databases and roles: some databases, some roles, and the access of those roles to those databases. A database or role is on several pages if its access is.'
+      required: [afterDatabase, afterRole]
+      properties:
+        afterDatabase: {type: string, description: empty for the first}
+        afterRole: {type: string, description: empty for the first}
     JoinRequest:
       type: object
       description: JoinRequest is the body of POST /v1/hosts. It describes a new host.
@@ -6143,6 +6200,7 @@ components:
         cluster: {type: string}
         roles: {type: array, items: {$ref: '#/components/schemas/RoleInfo'}, description: '`roles` is sorted by name. It lacks the predefined roles, and those whose names begin with pgctl.'}
         truncated: {type: boolean, description: 'there are more roles, or more databases than were examined'}
+        next: {$ref: '#/components/schemas/InventoryPage', description: the parameters of the request for them}
         unexamined: {type: array, items: {$ref: '#/components/schemas/UnexaminedDatabase'}, description: '`unexamined` has the databases in which the access of all roles is unknown.'}
         clientsProblem: {type: string, description: '`clientsProblem` is why the last client of each role is unknown.'}
     Rollback:

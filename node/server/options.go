@@ -1,10 +1,12 @@
 package server
 
 import (
+	"context"
 	"crypto/x509"
 	"log/slog"
 	"time"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/raftstore/fsm"
 )
@@ -25,6 +27,8 @@ type Options struct {
 	// IdentifyCertificate maps a verified client certificate to a caller, or returns false if it grants no
 	// role.
 	IdentifyCertificate func(*x509.Certificate) (model.Caller, bool)
+	// HealthOf returns the health of the named clusters, for selectors.
+	HealthOf func(ctx context.Context, state *fsm.State, clusters []string) map[string]api.Level
 	// People authenticates the bearer tokens that pgctl did not issue.
 	People People
 	// Forwarder is set on an agent, and nil on a Raft server.

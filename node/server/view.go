@@ -27,7 +27,8 @@ type View struct {
 	State *fsm.State
 	Meta  api.Meta // the age of a consistent snapshot is 0
 
-	caller model.Caller
+	caller   model.Caller
+	selected map[string]bool // see Select; nil without a selector
 }
 
 // Cluster returns the cluster with the given name, or false if the caller sees none.
@@ -38,11 +39,11 @@ func (v View) Cluster(name string) (*model.Cluster, bool) {
 	return nil, false
 }
 
-// Clusters yields the caller's clusters by name, including deleted ones.
+// Clusters yields the caller's selected clusters by name, including deleted ones.
 func (v View) Clusters() iter.Seq[*model.Cluster] {
 	return func(yield func(*model.Cluster) bool) {
 		for c := range v.State.Clusters() {
-			if MayAccess(v.caller, c.Team) && !yield(&c) {
+			if MayAccess(v.caller, c.Team) && v.Selects(c.Name) && !yield(&c) {
 				return
 			}
 		}
@@ -52,7 +53,7 @@ func (v View) Clusters() iter.Seq[*model.Cluster] {
 // Events is like [fsm.State.Events], but applies limit after filtering. The events of hosts and settings are
 // visible to all teams.
 func (v View) Events(after uint64, cluster string, limit int) []model.Event {
-	if v.caller.Team == "" {
+	if v.caller.Team == "" && !v.IsNarrowed() {
 		return v.State.Events(fsm.EventFilter{Cluster: cluster, AfterIndex: after, Limit: limit})
 	}
 	events, _ := v.EventsSince(time.Time{}, after, cluster, limit)
@@ -63,7 +64,7 @@ func (v View) Events(after uint64, cluster string, limit int) []model.Event {
 func (v View) EventsSince(since time.Time, after uint64, cluster string, limit int) (_ []model.Event, omitted int) {
 	all := v.State.Events(fsm.EventFilter{Cluster: cluster, AfterIndex: after})
 	visible := slices.DeleteFunc(all, func(e model.Event) bool {
-		return e.At.Before(since) || (v.caller.Team != "" && !v.seesEvent(&e))
+		return e.At.Before(since) || !v.Selects(e.Cluster) || (v.caller.Team != "" && !v.seesEvent(&e))
 	})
 
 	if after == 0 {

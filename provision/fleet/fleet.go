@@ -51,7 +51,8 @@ type fleet struct {
 	targets  []*target
 	api      *client.Client // client for the Raft servers; set by connectAPI
 
-	tally tally
+	tally    tally
+	selected []string // the only clusters that an upgrade of PostgreSQL restarts; nil for all
 }
 
 // openFleet prepares an operation on an existing installation. It does not connect yet.

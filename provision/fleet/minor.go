@@ -29,6 +29,9 @@ func (f *fleet) restartClusters(ctx context.Context, now bool) error {
 	}
 	var requested []api.ClusterStatus
 	for _, c := range before.Clusters {
+		if !f.isSelected(c.Name) {
+			continue
+		}
 		if c.Health != api.LevelStopped && slices.Contains(names, model.BaseName(c.Name)) {
 			requested = append(requested, c)
 		} else if err := f.withdrawRestart(ctx, c); err != nil {
@@ -116,7 +119,7 @@ func (f *fleet) restartPoolers(ctx context.Context, now bool) error {
 
 	for _, t := range f.targets {
 		for _, c := range before.Clusters {
-			if !slices.Contains(t.facts.OutdatedPoolers, c.Name) {
+			if !slices.Contains(t.facts.OutdatedPoolers, c.Name) || !f.isSelected(c.Name) {
 				continue
 			}
 			if wait := c.Maintenance.WindowWait(); wait != nil && !now {

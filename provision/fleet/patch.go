@@ -45,11 +45,35 @@ func (t tally) pending() error {
 	return nil
 }
 
-// checkExposed refuses to replace the libraries of an instance that has no copy of them, and does not restart next.
-func (f *fleet) checkExposed(ctx context.Context, now bool) error {
-	if now {
+// selectClusters sets f.selected from opts.Selector. It fails if that matches no cluster.
+func (f *fleet) selectClusters(ctx context.Context, opts UpgradeOptions) error {
+	if opts.Selector == "" {
 		return nil
 	}
+	if opts.Reboot {
+		return model.Invalid("reboot", "restarts all clusters of a host, so it cannot be combined with a selection")
+	}
+
+	list, err := f.api.Clusters(client.Selecting(ctx, opts.Selector), client.ReadOptions{Consistent: true})
+	if err != nil {
+		return err
+	}
+	if len(list.Clusters) == 0 {
+		return model.Errorf(model.CodeNotFound, "no cluster matches %s", opts.Selector)
+	}
+	for _, c := range list.Clusters {
+		f.selected = append(f.selected, c.Name)
+	}
+	f.Progress("only these clusters restart: %s", strings.Join(f.selected, ", "))
+	return nil
+}
+
+func (f *fleet) isSelected(cluster string) bool {
+	return f.selected == nil || slices.Contains(f.selected, model.BaseName(cluster))
+}
+
+// checkExposed refuses to replace the libraries of an instance that has no copy of them, and does not restart next.
+func (f *fleet) checkExposed(ctx context.Context, now bool) error {
 	all, err := f.api.Statuses(ctx, client.ReadOptions{})
 	if err != nil {
 		return err
@@ -62,9 +86,17 @@ func (f *fleet) checkExposed(ctx context.Context, now bool) error {
 				return base == model.BaseName(c.Name)
 			}
 			at := slices.IndexFunc(t.facts.Exposed, belongs)
-			if wait := c.Maintenance.WindowWait(); wait != nil && at >= 0 && len(t.facts.Updates) > 0 {
-				return model.Errorf(model.CodeRefused, "the new packages would break %s, which has no copy of its libraries, "+
-					"and whose restart %s", t.facts.Exposed[at], wait.Message).
+			if at < 0 || len(t.facts.Updates) == 0 {
+				continue
+			}
+
+			const breaks = "the new packages would break %s, which has no copy of its libraries, and %s"
+			if !f.isSelected(c.Name) {
+				return model.Errorf(model.CodeRefused, breaks, t.facts.Exposed[at], "is not selected").
+					WithHint("see pgctl status %s; select it too", c.Name)
+			}
+			if wait := c.Maintenance.WindowWait(); wait != nil && !now {
+				return model.Errorf(model.CodeRefused, breaks, t.facts.Exposed[at], "whose restart "+wait.Message).
 					WithHint("see pgctl status %s; upgrade in its window, or use --now", c.Name)
 			}
 		}

@@ -26,7 +26,9 @@ type UpgradeOptions struct {
 	Now bool
 	// Reboot, with Postgres, also reboots each host whose packages of any kind have changed since it booted.
 	Reboot bool
-	// Force accepts that a cluster takes no writes during such a reboot.
+	// Selector, with Postgres and without Reboot, restarts only the clusters that match; see package selector.
+	Selector string
+	// Force accepts that a cluster takes no writes during a reboot.
 	Force bool
 	// IgnoreSlots upgrades PostgreSQL even if that may lock out the consumers of logical replication slots.
 	IgnoreSlots bool
@@ -94,6 +96,9 @@ func Upgrade(ctx context.Context, opts UpgradeOptions) error {
 
 	servers, err := f.connectAPI(ctx)
 	if err != nil {
+		return err
+	}
+	if err := f.selectClusters(ctx, opts); err != nil {
 		return err
 	}
 	plan := upgradePlan(f.targets, servers, opts)

@@ -6,7 +6,10 @@ package applications
 import (
 	"context"
 	"net/http"
+	"net/url"
+	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/jackc/pgx/v5"
 
@@ -24,7 +27,7 @@ import (
 )
 
 const (
-	methodInventory = "applications.inventory"
+	methodInventory = "applications.inventory-page"
 	methodPreview   = "applications.preview"
 	methodLost      = "applications.lost"
 	methodRecreate  = "applications.recreate"
@@ -75,6 +78,10 @@ func (s service) route(what, id string, response any, part func(inventory) any) 
 			Description: "Reads the catalog of each database on the primary, which can take 10 seconds, and 50 " +
 				"with 200 databases. The response names those that could not be read.",
 			Response: response,
+			Params: []string{
+				"afterDatabase: from next of the previous page; a page has up to 200 databases",
+				"afterRole: from next of the previous page; a page has up to 1,000 roles",
+			},
 		},
 		Handler: func(w http.ResponseWriter, r *http.Request) error {
 			view, c, err := server.ReadCluster(r)
@@ -82,10 +89,15 @@ func (s service) route(what, id string, response any, part func(inventory) any) 
 				return err
 			}
 
+			page, err := readPage(r.URL.Query())
+			if err != nil {
+				return err
+			}
+
 			ctx, cancel := context.WithTimeout(r.Context(), inventoryTimeout+time.Second)
 			defer cancel()
 			var found inventory
-			if err := s.askPrimary(ctx, view.State, c, methodInventory, c.Name, &found); err != nil {
+			if err := s.askPrimary(ctx, view.State, c, methodInventory, inventoryRequest{c.Name, page}, &found); err != nil {
 				return err
 			}
 
@@ -95,6 +107,16 @@ func (s service) route(what, id string, response any, part func(inventory) any) 
 			return server.WriteJSON(w, view.Meta, part(found))
 		},
 	}
+}
+
+func readPage(query url.Values) (api.InventoryPage, error) {
+	page := api.InventoryPage{AfterDatabase: query.Get("afterDatabase"), AfterRole: query.Get("afterRole")}
+	for param, values := range page.Query() {
+		if name := values[0]; !utf8.ValidString(name) || strings.ContainsRune(name, 0) {
+			return page, model.Invalid(param, "%.80q is not a name", name)
+		}
+	}
+	return page, nil
 }
 
 func (s service) askPrimary(

@@ -17,6 +17,7 @@ import (
 	"github.com/pgctl/pgctl/postgres/session"
 )
 
+// The limits of one api.InventoryPage.
 const (
 	maxDatabases = 200
 	maxRoles     = 1000
@@ -33,7 +34,7 @@ type inventory struct {
 const (
 	databasesSQL = `select datname "name", pg_get_userbyid(datdba) "owner",
 			(` + roles.SettingsSQL + ` where setrole = 0 and setdatabase = d.oid) settings
-		from pg_database d where not datistemplate order by 1 limit $1`
+		from pg_database d where not datistemplate and datname > $2::name order by 1 limit $1`
 
 	rolesSQL = `select rolname "name", nullif(rolconnlimit, -1) "connectionLimit",
 			array(select attribute from (values ('LOGIN', rolcanlogin), ('SUPERUSER', rolsuper), ('CREATEDB', rolcreatedb),
@@ -41,17 +42,18 @@ const (
 				('NOINHERIT', not rolinherit)) v (attribute, has) where has) attributes,
 			array(select distinct pg_get_userbyid(roleid) from pg_auth_members where member = r.oid order by 1) "memberOf",
 			(` + roles.SettingsSQL + ` where setrole = r.oid and setdatabase = 0) settings
-		from pg_roles r where rolname !~ '^pg(_|ctl$|ctl_)' order by 1 limit $1`
+		from pg_roles r where rolname !~ '^pg(_|ctl$|ctl_)' and rolname > $2::name order by 1 limit $1`
 
 	extensionsSQL = `select extname "name", extversion "version", nspname "schema"
 		from pg_extension join pg_namespace n on n.oid = extnamespace where extname <> 'plpgsql' order by 1`
 
 	// accessSQL asks about one table of each set with the same privileges. While there is none, it goes by the default
-	// privileges.
+	// privileges. It covers the roles after $1, up to $2.
 	accessSQL = `with tables as (select min(oid) oid, relnamespace from (` + roles.ApplicationRelationsSQL + `) c
 			where relkind <> 'S' group by relnamespace, relowner, relacl::text),
 		logins as (select oid, rolname from pg_roles where rolcanlogin and not rolsuper and rolname !~ '^pgctl($|_)'
-			and has_database_privilege(oid, current_database(), 'connect') order by rolname limit $1),
+			and has_database_privilege(oid, current_database(), 'connect')
+			and rolname > $1::name and rolname <= $2::name),
 		rights as (
 			select l.oid, usable and has_table_privilege(l.oid, t.oid, 'select') reads,
 					usable and has_table_privilege(l.oid, t.oid, 'insert, update, delete') writes
@@ -69,38 +71,56 @@ const (
 		group by rolname, owns having owns or bool_or(reads or writes) order by 1`
 )
 
-func (s service) serveInventory(ctx context.Context, _, cluster string) (out inventory, err error) {
+type inventoryRequest struct {
+	Cluster string            `json:"cluster"`
+	Page    api.InventoryPage `json:"page"`
+}
+
+func (s service) serveInventory(ctx context.Context, _ string, r inventoryRequest) (out inventory, err error) {
 	ctx, cancel := context.WithTimeout(ctx, inventoryTimeout)
 	defer cancel()
 
-	err = s.withPrimary(ctx, s.lists, cluster, func(pg *control.Handle, conn *pgx.Conn) (err error) {
-		out, err = readInventory(ctx, pg, conn)
+	err = s.withPrimary(ctx, s.lists, r.Cluster, func(pg *control.Handle, conn *pgx.Conn) (err error) {
+		out, err = readInventory(ctx, pg, conn, r.Page)
 		return err
 	})
 	return out, err
 }
 
-func readInventory(ctx context.Context, pg *control.Handle, conn *pgx.Conn) (out inventory, err error) {
-	databases, err := session.JSONRows[api.DatabaseInfo](ctx, conn, databasesSQL, maxDatabases+1)
+func readInventory(
+	ctx context.Context, pg *control.Handle, conn *pgx.Conn, page api.InventoryPage,
+) (out inventory, err error) {
+	databases, err := session.JSONRows[api.DatabaseInfo](ctx, conn, databasesSQL, maxDatabases+1, page.AfterDatabase)
 	if err != nil {
 		return out, err
 	}
-	all, err := session.JSONRows[api.RoleInfo](ctx, conn, rolesSQL, maxRoles+1)
+	all, err := session.JSONRows[api.RoleInfo](ctx, conn, rolesSQL, maxRoles+1, page.AfterRole)
 	if err != nil {
 		return out, err
 	}
 
-	out.Databases.Truncated = len(databases) > maxDatabases
 	out.Databases.Databases = databases[:min(len(databases), maxDatabases)]
-	out.Roles.Truncated = len(all) > maxRoles || out.Databases.Truncated
 	out.Roles.Roles = all[:min(len(all), maxRoles)]
+	lastRole := page.AfterRole
+	if len(all) > 0 {
+		lastRole = out.Roles.Roles[len(out.Roles.Roles)-1].Name
+	}
+
+	switch {
+	case len(all) > maxRoles:
+		out.continueAt(api.InventoryPage{AfterDatabase: page.AfterDatabase, AfterRole: lastRole})
+	case len(databases) > maxDatabases:
+		out.continueAt(api.InventoryPage{AfterDatabase: databases[maxDatabases-1].Name})
+	}
 
 	// What has been read by then still reaches the caller.
 	deadline, _ := ctx.Deadline()
 	ctx, cancel := context.WithTimeout(ctx, min(timeFor(len(databases)), time.Until(deadline)-time.Second))
 	defer cancel()
 	examine(ctx, out.Databases.Databases, firstTurn, func(ctx context.Context, d *api.DatabaseInfo) error {
-		return withSession(ctx, pg, d.Name, func(conn *pgx.Conn) error { return readDetails(ctx, conn, d) })
+		return withSession(ctx, pg, d.Name, func(conn *pgx.Conn) error {
+			return readDetails(ctx, conn, d, page.AfterRole, lastRole)
+		})
 	})
 
 	room := maxDetails
@@ -115,12 +135,18 @@ func readInventory(ctx context.Context, pg *control.Handle, conn *pgx.Conn) (out
 	return out, nil
 }
 
-func readDetails(ctx context.Context, conn *pgx.Conn, d *api.DatabaseInfo) (err error) {
+func (i *inventory) continueAt(next api.InventoryPage) {
+	i.Databases.Truncated, i.Databases.Next = true, &next
+	i.Roles.Truncated, i.Roles.Next = true, &next
+}
+
+// readDetails completes d, with the access of the roles after afterRole, up to lastRole.
+func readDetails(ctx context.Context, conn *pgx.Conn, d *api.DatabaseInfo, afterRole, lastRole string) (err error) {
 	d.Extensions, err = session.JSONRows[api.ExtensionInfo](ctx, conn, extensionsSQL)
 	if err != nil {
 		return err
 	}
-	d.Access, err = session.JSONRows[api.RoleAccess](ctx, conn, accessSQL, maxRoles)
+	d.Access, err = session.JSONRows[api.RoleAccess](ctx, conn, accessSQL, afterRole, lastRole)
 	if err != nil {
 		return err
 	}

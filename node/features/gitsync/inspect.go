@@ -19,8 +19,8 @@ const maxObjects = 2000
 // Kinds of objects, as messages name them.
 const (
 	kindCluster  = "cluster"
-	kindTeam     = "PostgresTeam"
-	kindSettings = "OperatorConfiguration"
+	KindTeam     = "PostgresTeam"
+	KindSettings = "OperatorConfiguration"
 )
 
 // Declaration is what a file declares, as far as that is known without a daemon.
@@ -80,10 +80,10 @@ func (d *Declaration) objects() (all []string) {
 		all = append(all, kindCluster+" "+name)
 	}
 	for _, name := range d.Teams {
-		all = append(all, kindTeam+" "+name)
+		all = append(all, KindTeam+" "+name)
 	}
 	if d.Settings {
-		all = append(all, "an "+kindSettings)
+		all = append(all, "an "+KindSettings)
 	}
 	return all
 }
@@ -94,9 +94,9 @@ func (d *Declaration) parse() error {
 	}
 
 	kinds := manifest.Kinds(d.Data)
-	d.Settings = slices.Contains(kinds, kindSettings)
+	d.Settings = slices.Contains(kinds, KindSettings)
 	d.Secrets = slices.Contains(kinds, "Secret")
-	if slices.Contains(kinds, kindTeam) {
+	if slices.Contains(kinds, KindTeam) {
 		teams, err := manifest.ParseTeams(d.Path, d.Data)
 		if err != nil {
 			return err

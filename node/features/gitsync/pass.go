@@ -33,6 +33,8 @@ type pass struct {
 	// before is the state from before the fetch. Only its clusters are pruned: a newer one may come from a newer commit.
 	before *fsm.State
 	commit string
+
+	planner *model.Caller // plans the clusters instead of the source, if it is set; only in a dry run
 }
 
 // step is a difference between a file and the installation, and the request that removes it.
@@ -233,7 +235,7 @@ func (p *pass) planTeams(ctx context.Context, d *Declaration) ([]step, error) {
 	if err != nil || len(plan.Changes) == 0 {
 		return nil, err
 	}
-	return []step{{description: kindTeam + " " + strings.Join(plan.Changes, "; "), do: func(ctx context.Context) error {
+	return []step{{description: KindTeam + " " + strings.Join(plan.Changes, "; "), do: func(ctx context.Context) error {
 		_, err := p.api.ApplyPostgresTeams(ctx, api.PostgresTeamsRequest{Manifest: string(d.Data)})
 		return err
 	}}}, nil
@@ -291,6 +293,9 @@ func (p *pass) planCluster(ctx context.Context, name, path string, text []byte) 
 		return s, nil
 	}
 
+	if p.planner != nil {
+		ctx = server.WithCaller(ctx, *p.planner, path)
+	}
 	result, err := p.api.ApplyAs(ctx, p.claim(), path, text, true)
 	if err != nil {
 		return step{}, err

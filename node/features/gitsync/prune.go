@@ -49,7 +49,7 @@ func findOrphans(v pruneView) []model.GitOrphan {
 	}
 
 	n := add(kindCluster, v.clusters, clusters)
-	add(kindTeam, v.teams, teams)
+	add(KindTeam, v.teams, teams)
 	if !isMassDeletion(n, len(v.clusters)) || (v.sync.Run != nil && v.sync.Run.ConfirmPrune == n) {
 		return orphans
 	}

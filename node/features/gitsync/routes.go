@@ -2,6 +2,7 @@ package gitsync
 
 import (
 	"cmp"
+	"context"
 	"io/fs"
 	"net/http"
 	"path"
@@ -47,6 +48,14 @@ func routes(store fsm.Store, syncer *Syncer) []server.Route {
 			Method: "POST", Path: "/git-sources/{name}/run", Role: model.Operator, Handler: server.WithBody(h.run),
 			Doc: server.Doc{
 				ID: "runGitSource", Summary: "Request or plan a run", Request: api.GitRunRequest{}, Response: api.GitSource{},
+			},
+		},
+		{
+			Method: "POST", Path: "/git-sources/{name}/preview", Role: model.Viewer, Handler: server.WithBody(h.preview),
+			ReadOnly: true, MaxBody: maxPreviewBody,
+			Doc: server.Doc{
+				ID: "previewGitSource", Summary: "Plan the run that would follow if some files were committed",
+				Request: api.GitPreviewRequest{}, Response: api.GitSource{},
 			},
 		},
 	}
@@ -154,13 +163,9 @@ func (h handlers) start(w http.ResponseWriter, r *http.Request, source api.GitSo
 	var err error
 	source.Run = &request.GitRun
 	if request.DryRun {
-		select {
-		case h.planning <- struct{}{}:
-			defer func() { <-h.planning }()
-		case <-r.Context().Done():
-			return r.Context().Err()
-		}
-		source.Status, err = h.syncer.Plan(r.Context(), source.GitSync)
+		source.Status, err = h.planInTurn(r.Context(), func() (model.GitStatus, error) {
+			return h.syncer.Plan(r.Context(), source.GitSync)
+		})
 	} else {
 		put := fsm.PutGitSync{Config: source.Config, Run: request.GitRun, Expect: source.Revision}
 		source.Revision, err = server.Commit(r.Context(), h.store, put)
@@ -170,6 +175,17 @@ func (h handlers) start(w http.ResponseWriter, r *http.Request, source api.GitSo
 		return err
 	}
 	return server.WriteJSON(w, source.Meta, source)
+}
+
+// planInTurn calls plan once no other dry run is in progress.
+func (h handlers) planInTurn(ctx context.Context, plan func() (model.GitStatus, error)) (model.GitStatus, error) {
+	select {
+	case h.planning <- struct{}{}:
+		defer func() { <-h.planning }()
+		return plan()
+	case <-ctx.Done():
+		return model.GitStatus{}, ctx.Err()
+	}
 }
 
 func (h handlers) remove(w http.ResponseWriter, r *http.Request) error {

@@ -257,6 +257,37 @@ func TestRights(t *testing.T) {
 	}
 }
 
+// A viewer learns what a merge would do, but cannot have a manifest tried with the rights of the source.
+func TestPreview(t *testing.T) {
+	f := newFixture(t)
+	repository := gittest.New(t)
+	repository.Push(map[string]string{"db/settings.yaml": settings(1), "db/team.yaml": team})
+	f.add(repository.Bare, `,"role":"admin","path":"db","prune":true`)
+	f.sync("synced: synced synced")
+
+	withSockets := strings.Replace(apitest.Manifest("books", 0), "spec: {", "spec: {pgctl: {socketDirectories: [/etc/x]}, ", 1)
+	files := []fetch.File{
+		{Path: "db/books.yaml", Data: []byte(withSockets)}, {Path: "db/settings.yaml", Data: []byte(settings(2))},
+	}
+	source, _ := f.Store.State().GitSync("infra")
+	before := f.Store.State().Index()
+	for role, refused := range map[model.Role]bool{model.Viewer: true, model.Admin: false} {
+		status, err := f.Preview(t.Context(), source, files, model.Caller{Name: "author", Role: role})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if books := status.Files[0]; strings.Contains(books.Message, "socketDirectories") != refused {
+			t.Errorf("for a %s: %+v", role, books)
+		}
+		if status.Files[1].Message != "settings differ in custom.n" || status.Orphans[0].Message != "will be deleted" {
+			t.Errorf("for a %s: %+v", role, status)
+		}
+	}
+	if after := f.Store.State().Index(); after != before {
+		t.Errorf("the store has gone from index %d to %d", before, after)
+	}
+}
+
 // A server that never responds holds up only the sources of its own team.
 func TestSilentServer(t *testing.T) {
 	f := newFixture(t)

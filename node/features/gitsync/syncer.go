@@ -274,15 +274,19 @@ func (s *Syncer) save(ctx context.Context, sync model.GitSync, status model.GitS
 func (s *Syncer) Plan(ctx context.Context, sync model.GitSync) (model.GitStatus, error) {
 	state := s.Store.State()
 	snapshot, err := s.fetch(ctx, state, sync.Config, "")
-	var declared []Declaration
-	if err == nil {
-		declared, err = Inspect(snapshot.Files)
-	}
 	if err != nil {
 		return model.GitStatus{}, model.Errorf(model.CodeInvalid, "%s", printable(err.Error()))
 	}
+	return s.plan(ctx, s.newPass(state, sync, snapshot.Commit, nil), snapshot.Files)
+}
+
+// plan runs p, which must be a dry run, on files.
+func (s *Syncer) plan(ctx context.Context, p *pass, files []fetch.File) (model.GitStatus, error) {
+	declared, err := Inspect(files)
+	if err != nil {
+		return model.GitStatus{}, model.Errorf(model.CodeInvalid, "%w", err)
+	}
 
 	s.prepare(ctx, declared)
-	files := initialResults(declared, sync.Status.Files)
-	return s.newPass(state, sync, snapshot.Commit, nil).apply(ctx, declared, files), ctx.Err()
+	return p.apply(ctx, declared, initialResults(declared, p.sync.Status.Files)), ctx.Err()
 }

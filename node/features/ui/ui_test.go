@@ -130,6 +130,24 @@ func TestClusterListSortsBySizeAndLag(t *testing.T) {
 	}
 }
 
+func TestClusterListTakesSelector(t *testing.T) {
+	testscope.RareCase(t)
+	backend := apitest.New(t)
+	backend.Commit(apitest.Cluster(t, "books")...)
+	b := browser.Start(t)
+	b.Open(serve(t, backend).LaunchURL())
+	b.Await(`document.querySelectorAll("tbody tr").length === 2`)
+
+	b.Fill(`input[aria-label="Selector"]`, "name!=shop")
+	b.Press("Enter")
+	b.Await(`document.querySelectorAll("tbody tr").length === 1 && find("tbody tr", "books")`)
+	b.Screenshot("selector")
+
+	b.Fill(`input[aria-label="Selector"]`, "evn=prod")
+	b.Press("Enter")
+	b.Await(`document.body.innerText.includes("No cluster has the label evn")`)
+}
+
 func TestAdoptedClusterShowsItsOrigin(t *testing.T) {
 	testscope.RareCase(t)
 	backend := apitest.New(t)

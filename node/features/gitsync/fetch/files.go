@@ -20,8 +20,8 @@ import (
 // Limits on the directory that holds the manifests.
 const (
 	maxEntries   = 100_000 // files and directories of any kind
-	maxFiles     = 2000
-	maxTotalSize = 8 << 20 // bytes of all manifest files
+	MaxFiles     = 2000
+	MaxTotalSize = 8 << 20 // bytes of all manifest files
 	maxPath      = 255     // bytes; also bounds the depth
 )
 
@@ -83,9 +83,9 @@ func (c *collector) add(name string, regular bool, open func() (io.ReadCloser, e
 
 	c.files = append(c.files, file)
 	c.size += len(file.Data)
-	if len(c.files) > maxFiles || c.size > maxTotalSize {
+	if len(c.files) > MaxFiles || c.size > MaxTotalSize {
 		return fmt.Errorf("the directory has more than %d files or %d MiB of YAML and JSON; select a smaller one",
-			maxFiles, maxTotalSize>>20)
+			MaxFiles, MaxTotalSize>>20)
 	}
 	return nil
 }

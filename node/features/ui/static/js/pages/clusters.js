@@ -46,7 +46,8 @@ const COLUMNS = [
 
 /** @param {Page} page */
 export function clustersPage(page) {
-  const clusters = poll(page, 3000, async () => (await get(page, "/clusters")).clusters);
+  const selection = () => (page.query.selector ? { selector: page.query.selector } : {});
+  const clusters = poll(page, 3000, async () => (await get(page, "/clusters", selection())).clusters);
   const installation = poll(page, 15_000, async () => (await get(page, "/status", ONLY_INSTALLATION)).installation);
   const loads = poll(page, 10_000, async () => (await get(page, "/load")).clusters);
   const table = new Table(page, COLUMNS, { key: (c) => c.name, sortBy: "Health", empty: "No cluster matches." });
@@ -63,7 +64,7 @@ export function clustersPage(page) {
 
   /** @param {API.ClusterSummary[]} all */
   function list(all) {
-    if (all.length === 0) {
+    if (all.length === 0 && !page.query.selector) {
       return h("section.card.welcome", h("h2", "No clusters yet"),
         h("p.muted", may("operator") ? "Create one here, or from a manifest:" : "An operator can create one:"),
         h("code", "pgctl apply -f shop.yaml"),
@@ -88,8 +89,18 @@ export function clustersPage(page) {
     ];
   }
 
+  /** @param {ViewEvent} event */
+  function select(event) {
+    page.setQuery({ selector: event.target.value.trim() });
+    clusters.refresh();
+  }
+
   const view = () => [
     h("div.title-bar", h("h1", "Clusters"),
+      h("input.selector", {
+        "aria-label": "Selector", placeholder: "Selector, as in env=prod", spellcheck: "false",
+        value: page.query.selector ?? "", onchange: select,
+      }),
       may("operator") && h("a.button.primary", { href: "#/create" }, "Create cluster")),
     h("div.stack", installation.value?.problems.map((p) =>
       notice("warn", sentence(p.message), ...[p.reason, p.hint].map((text) => text && sentence(text) + "."),

@@ -1,0 +1,129 @@
+// Package selector chooses clusters with the syntax of Kubernetes' label selectors, as in
+// "env=prod,tier in (gold,silver),version<17". Beside its labels, each cluster has the keys name, team, version and
+// health, which hide labels of those names.
+//
+// A selector guards against typos, since a check or a change that silently meets no cluster, or all, does harm.
+package selector
+
+import (
+	"maps"
+	"slices"
+	"strconv"
+
+	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/model"
+)
+
+// maxLength is in bytes. It has room for the names of 300 clusters.
+const maxLength = 20 << 10
+
+const (
+	keyName    = "name"
+	keyTeam    = "team"
+	keyVersion = "version"
+	keyHealth  = "health"
+)
+
+// A Selector is a list of requirements, all of which a cluster must meet.
+type Selector struct {
+	declared labels.Requirements // on what a manifest says
+	health   labels.Requirements
+}
+
+// Parse fails with model.CodeInvalid if text is malformed or empty, has an empty value, or names an unknown health.
+func Parse(text string) (s Selector, _ error) {
+	if len(text) > maxLength {
+		return s, invalid("is longer than %d KiB", maxLength>>10)
+	}
+	all, err := labels.ParseToRequirements(text)
+	if err != nil {
+		return s, invalid("%.300w", err)
+	}
+	if len(all) == 0 {
+		return s, invalid("is empty")
+	}
+
+	for _, r := range all {
+		if err := checkValues(r); err != nil {
+			return s, err
+		}
+		if r.Key() == keyHealth {
+			s.health = append(s.health, r)
+		} else {
+			s.declared = append(s.declared, r)
+		}
+	}
+	return s, nil
+}
+
+func checkValues(r labels.Requirement) error {
+	var levels []string
+	for _, level := range api.Levels {
+		levels = append(levels, string(level))
+	}
+
+	for _, value := range r.ValuesUnsorted() {
+		if value == "" { // as in env!=$UNSET
+			return invalid("%s has an empty value", r.Key())
+		}
+		if r.Key() == keyHealth && !slices.Contains(levels, value) {
+			return model.Invalid(api.SelectorParam, "%q is none of the levels of health %v", value, levels).
+				Suggest(value, levels)
+		}
+	}
+	return nil
+}
+
+func invalid(format string, args ...any) error {
+	return model.Invalid(api.SelectorParam, format, args...).
+		WithHint("write it as in env=prod,team!=shop,version<17,health in (down,degraded)")
+}
+
+// Select returns the names of the clusters that match. It calls healthOf only if s asks about the health. It fails with
+// model.CodeNotFound if no cluster has one of the labels, or if none would match whatever its health.
+func (s Selector) Select(all []*model.Cluster, healthOf func(names []string) map[string]api.Level) ([]string, error) {
+	known := map[string]bool{keyName: true, keyTeam: true, keyVersion: true}
+	var names []string
+	for _, c := range all {
+		values := valuesOf(c)
+		for key := range values {
+			known[key] = true
+		}
+		if matches(s.declared, values) {
+			names = append(names, c.Name)
+		}
+	}
+
+	for _, r := range s.declared {
+		if !known[r.Key()] {
+			return nil, model.Errorf(model.CodeNotFound, "no cluster has the label %s", r.Key()).
+				Suggest(r.Key(), append(slices.Sorted(maps.Keys(known)), keyHealth))
+		}
+	}
+	if len(names) == 0 && len(s.declared) > 0 {
+		return nil, model.Errorf(model.CodeNotFound, "no cluster matches %.300s", labels.NewSelector().Add(s.declared...)).
+			WithHint("pgctl list --show-labels shows the teams and labels")
+	}
+	if len(s.health) == 0 {
+		return names, nil
+	}
+
+	levels := healthOf(names)
+	return slices.DeleteFunc(names, func(name string) bool {
+		return !matches(s.health, labels.Set{keyHealth: string(levels[name])})
+	}), nil
+}
+
+func valuesOf(c *model.Cluster) labels.Set {
+	values := labels.Merge(c.Labels, labels.Set{keyName: c.Name, keyTeam: c.Team, keyVersion: strconv.Itoa(c.Spec.Version)})
+	if c.Team == "" {
+		delete(values, keyTeam)
+	}
+	return values
+}
+
+func matches(all labels.Requirements, values labels.Set) bool {
+	return !slices.ContainsFunc(all, func(r labels.Requirement) bool { return !r.Matches(values) })
+}
