@@ -31,3 +31,29 @@ type PostgresTeamsResult struct {
 	Changes  []string `json:"changes"`
 	Warnings []string `json:"warnings,omitempty"`
 }
+
+// TeamUsages is the response of GET /v1/team-usage.
+type TeamUsages struct {
+	Meta
+	Teams []TeamUsage `json:"teams" output:"items"` // those that have clusters, by name
+}
+
+// TeamUsage is what the clusters of a team take, the stopped and deleted ones included.
+type TeamUsage struct {
+	Team       string `json:"team"` // empty for the clusters without one
+	Clusters   Quota  `json:"clusters"`
+	Instances  Quota  `json:"instances"`
+	Ports      Quota  `json:"ports"`
+	VirtualIPs Quota  `json:"virtualIPs"`
+	CPU        Quota  `json:"cpu"`     // reserved millicores
+	Memory     Quota  `json:"memory"`  // reserved bytes
+	Storage    Quota  `json:"storage"` // bytes of the declared volumes
+	// UsedBytes is the data and WAL of all instances, as they have last reported it.
+	UsedBytes int64 `json:"usedBytes"`
+}
+
+// Quota is an amount that counts towards a limit of the setting team_limits. It exceeds a limit that was lowered later.
+type Quota struct {
+	Counted int64  `json:"counted"`
+	Limit   *int64 `json:"limit,omitempty"` // absent if there is none
+}

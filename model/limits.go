@@ -13,6 +13,8 @@ type TeamLimits struct {
 	HostLabels map[string]string `json:"hostLabels,omitempty"` // labels that those hosts must have
 	Instances  *int              `json:"instances,omitempty"`  // in all its clusters
 	Storage    string            `json:"storage,omitempty"`    // sum of the volumes of those instances; see ParseSize
+	CPU        *float64          `json:"cpu,omitempty"`        // that those instances reserve in all
+	Memory     string            `json:"memory,omitempty"`     // likewise; see ParseSize
 	Clusters   *int              `json:"clusters,omitempty"`
 	Ports      *int              `json:"ports,omitempty"`      // one for each cluster and pooler
 	VirtualIPs *int              `json:"virtualIPs,omitempty"` // from the pools
@@ -59,7 +61,7 @@ func (l TeamLimits) Validate() error {
 	if l.Hosts != nil && len(l.Hosts) == 0 {
 		return errors.New("hosts is empty; omit it to allow all hosts, or set instances to 0 to allow none")
 	}
-	return l.AllowList.Validate()
+	return cmp.Or(l.validateQuotas(), l.AllowList.Validate())
 }
 
 // Allows reports whether h may get a new instance of the team.
@@ -76,7 +78,8 @@ func (l TeamLimits) Allows(h *Host) bool {
 type Usage struct {
 	Clusters, Instances, Ports, VirtualIPs int
 
-	Storage int64 // bytes
+	CPU             int64 // millicores
+	Memory, Storage int64 // bytes
 }
 
 // Add counts c with n instances. A volume that grows automatically counts with its maximum.
@@ -102,18 +105,23 @@ func (u *Usage) Add(n int, c *Cluster, pools []VirtualIPPool) {
 		}
 	}
 
-	const limit = 1 << 62 // beyond any limit that matters, and safe from overflow
 	size := 0.0
 	for _, kind := range VolumeKinds {
 		size += float64(max(c.VolumeBytes(kind), SizeBytes(c.Spec.Volume(kind).AutoGrow.Maximum)))
 	}
-	u.Storage = int64(min(float64(u.Storage)+float64(n)*size, limit))
+
+	const limit = 1 << 62 // beyond any limit that matters, and safe from overflow
+	add := func(sum int64, each float64) int64 { return int64(min(float64(sum)+float64(n)*each, limit)) }
+	u.Storage = add(u.Storage, size)
+	u.CPU = add(u.CPU, float64(c.Spec.Resources.ReservedCPU()))
+	u.Memory = add(u.Memory, float64(c.Spec.Resources.ReservedMemory()))
 }
+
+const limitHint = "stopped and deleted clusters count until they are purged; an admin can change the setting team_limits"
 
 // Check returns a CodeRefused error if changing c takes its team's usage from before to after, and that is an increase
 // beyond a limit. A team that is over a limit can therefore still make other changes.
 func (l TeamLimits) Check(c *Cluster, before, after Usage) error {
-	const hint = "stopped and deleted clusters count until they are purged; an admin can change the setting team_limits"
 	for _, n := range []struct {
 		what, field   string
 		limit         *int
@@ -126,7 +134,7 @@ func (l TeamLimits) Check(c *Cluster, before, after Usage) error {
 	} {
 		if n.limit != nil && n.after > max(n.before, *n.limit) {
 			return Errorf(CodeRefused, "team %s would have %d %s, but its limit is %d", c.Team, n.after, n.what, *n.limit).
-				At(n.field).WithHint(hint)
+				At(n.field).WithHint(limitHint)
 		}
 	}
 
@@ -136,7 +144,7 @@ func (l TeamLimits) Check(c *Cluster, before, after Usage) error {
 		return Errorf(CodeRefused, "is required, because the storage of team %s is limited", c.Team).At("spec.volume.size")
 	case limited && after.Storage > before.Storage && float64(after.Storage) > limit:
 		return Errorf(CodeRefused, "the instances of team %s would have %s in all, but its limit is %s",
-			c.Team, FormatBytes(after.Storage), l.Storage).At("spec.volume.size").WithHint(hint)
+			c.Team, FormatBytes(after.Storage), l.Storage).At("spec.volume.size").WithHint(limitHint)
 	}
 	return nil
 }

@@ -265,6 +265,11 @@ func (c *Client) Teams(ctx context.Context) (api.Teams, error) {
 	return get[api.Teams](ctx, c, "/teams", nil)
 }
 
+// TeamUsage lists what the clusters of each team take.
+func (c *Client) TeamUsage(ctx context.Context) (api.TeamUsages, error) {
+	return get[api.TeamUsages](ctx, c, "/team-usage", nil)
+}
+
 // ApplyPostgresTeams creates or replaces the PostgresTeam resources in a manifest.
 func (c *Client) ApplyPostgresTeams(ctx context.Context, in api.PostgresTeamsRequest) (api.PostgresTeamsResult, error) {
 	r := request{method: http.MethodPost, path: "/postgres-teams", value: in, idempotent: true}

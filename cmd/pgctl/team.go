@@ -4,17 +4,19 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"strconv"
 	"strings"
 
 	"github.com/urfave/cli/v2"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
+	"github.com/pgctl/pgctl/model"
 )
 
 func teamGroup() *command {
-	return group("team", "list the members of teams, or manage PostgresTeam resources",
-		teamListCommand(), teamApplyCommand(), teamDeleteCommand())
+	return group("team", "list the members or the usage of teams, or manage PostgresTeam resources",
+		teamListCommand(), teamUsageCommand(), teamApplyCommand(), teamDeleteCommand())
 }
 
 func teamListCommand() *command {
@@ -25,6 +27,17 @@ func teamListCommand() *command {
 			"pgctl access team list"),
 		Prints: []any{api.Teams{}},
 	}, showAction((*client.Client).Teams, printTeams))
+}
+
+func teamUsageCommand() *command {
+	return clientCommand(&command{
+		Name: "usage", Usage: "show what each team reserves, beside its limits",
+		Description: withExamples(
+			"CPUS, MEMORY and STORAGE are what the manifests reserve, also those of stopped and deleted clusters.\n"+
+				"USED is the data and WAL of all instances. The setting team_limits has the limits.",
+			"pgctl access team usage", "pgctl access team usage -o json"),
+		Prints: []any{api.TeamUsages{}},
+	}, showAction((*client.Client).TeamUsage, printTeamUsage))
 }
 
 func teamApplyCommand() *command {
@@ -65,6 +78,30 @@ func printTeams(s *session, out api.Teams) error {
 			fmt.Fprintln(w, t.Name)
 		}
 	})
+}
+
+func printTeamUsage(s *session, out api.TeamUsages) error {
+	number := func(n int64) string { return strconv.FormatInt(n, 10) }
+	return s.print(out, func(w io.Writer) {
+		fmt.Fprintln(w, "TEAM\tCLUSTERS\tINSTANCES\tPORTS\tVIRTUAL IPS\tCPUS\tMEMORY\tSTORAGE\tUSED")
+		for _, t := range out.Teams {
+			rowf(w, "%s\n", cells{
+				orDash(t.Team), quotaCell(t.Clusters, number), quotaCell(t.Instances, number), quotaCell(t.Ports, number),
+				quotaCell(t.VirtualIPs, number), quotaCell(t.CPU, model.FormatCPU), quotaCell(t.Memory, model.FormatBytes),
+				quotaCell(t.Storage, model.FormatBytes), model.FormatBytes(t.UsedBytes),
+			})
+		}
+	})
+}
+
+func quotaCell(q api.Quota, format func(int64) string) string {
+	switch {
+	case q.Limit == nil:
+		return format(q.Counted)
+	case q.Counted > *q.Limit:
+		return format(q.Counted) + " of " + format(*q.Limit) + " (over)"
+	}
+	return format(q.Counted) + " of " + format(*q.Limit)
 }
 
 func applyTeams(ctx context.Context, s *session, _ []string) error {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/pgctl/pgctl/model"
@@ -32,7 +31,7 @@ func Storage(pool string) Resource { return Resource{Kind: "storage", Pool: pool
 // Format returns an amount of r with its unit.
 func (r Resource) Format(n int64) string {
 	if r == CPU {
-		return strconv.FormatFloat(float64(n)/1000, 'f', -1, 64)
+		return model.FormatCPU(n)
 	}
 	if n < 0 {
 		return "-" + model.FormatBytes(-n)
@@ -88,8 +87,7 @@ func (a Amounts) Beyond(held Amounts) Amounts {
 	return more
 }
 
-// Demand returns what a new instance of c reserves on h. As in Kubernetes, a limit stands in for a missing request. A
-// stopped or deleted cluster reserves only storage.
+// Demand returns what a new instance of c reserves on h. A stopped or deleted cluster reserves only storage.
 func Demand(c *model.Cluster, h *model.Host) Amounts { return demand(c, h, c.Spec.Pool) }
 
 // Held returns what the existing instance i of c reserves on its host h.
@@ -103,8 +101,8 @@ func Held(c *model.Cluster, i *model.Instance, h *model.Host) Amounts {
 func demand(c *model.Cluster, h *model.Host, pool string) Amounts {
 	all := Amounts{}
 	if r := c.Spec.Resources; c.Deleted == nil && c.Spec.Instances > 0 {
-		all[CPU] = min(cmp.Or(r.CPURequest, r.CPULimit), maxAmount)
-		all[Memory] = min(cmp.Or(r.MemoryRequest, r.MemoryLimit), maxAmount)
+		all[CPU] = min(r.ReservedCPU(), maxAmount)
+		all[Memory] = min(r.ReservedMemory(), maxAmount)
 	}
 
 	pools := map[model.VolumeKind]string{model.DataVolume: h.PoolFor(pool), model.WALVolume: c.Spec.WALVolume.Pool}

@@ -2897,6 +2897,27 @@ paths:
         "429": {$ref: '#/components/responses/TooMany'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Error'}
+  /team-usage:
+    get:
+      operationId: listTeamUsage
+      summary: List what the clusters of each team reserve, beside its limits
+      security: [{certificate: [viewer]}, {token: [viewer]}]
+      parameters:
+        - {$ref: '#/components/parameters/index'}
+        - {$ref: '#/components/parameters/wait'}
+        - {$ref: '#/components/parameters/consistent'}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/TeamUsages'}}
+        "400": {$ref: '#/components/responses/Invalid'}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
   /teams:
     get:
       operationId: listTeams
@@ -5931,6 +5952,13 @@ components:
       properties:
         database: {type: string}
         tables: {type: array, items: {type: string}, description: 'as SCHEMA.TABLE, sorted'}
+    Quota:
+      type: object
+      description: Quota is an amount that counts towards a limit of the setting team_limits. It exceeds a limit that was lowered later.
+      required: [counted]
+      properties:
+        counted: {type: integer}
+        limit: {type: integer, description: absent if there is none}
     Range:
       type: object
       description: A Range is a period of the load history, widened to whole minutes or hours.
@@ -6777,6 +6805,28 @@ components:
         members: {type: array, items: {type: string}, description: except the superusers}
         superusers: {type: array, items: {type: string}}
         problem: {type: string, description: of the last request to the teams API}
+    TeamUsage:
+      type: object
+      description: TeamUsage is what the clusters of a team take, the stopped and deleted ones included.
+      required: [team, clusters, instances, ports, virtualIPs, cpu, memory, storage, usedBytes]
+      properties:
+        team: {type: string, description: empty for the clusters without one}
+        clusters: {$ref: '#/components/schemas/Quota'}
+        instances: {$ref: '#/components/schemas/Quota'}
+        ports: {$ref: '#/components/schemas/Quota'}
+        virtualIPs: {$ref: '#/components/schemas/Quota'}
+        cpu: {$ref: '#/components/schemas/Quota', description: reserved millicores}
+        memory: {$ref: '#/components/schemas/Quota', description: reserved bytes}
+        storage: {$ref: '#/components/schemas/Quota', description: bytes of the declared volumes}
+        usedBytes: {type: integer, description: '`usedBytes` is the data and WAL of all instances, as they have last reported it.'}
+    TeamUsages:
+      type: object
+      description: TeamUsages is the response of GET /v1/team-usage.
+      required: [index, ageMs, teams]
+      properties:
+        index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
+        ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
+        teams: {type: array, items: {$ref: '#/components/schemas/TeamUsage'}, description: 'those that have clusters, by name'}
     Teams:
       type: object
       description: Teams is the response of GET /v1/teams.

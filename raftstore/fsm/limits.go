@@ -71,27 +71,73 @@ func (s *State) CheckAllowed(
 	return nil
 }
 
+// EffectiveLimits is like TeamLimits, with the defaults of the counts. The clusters without a team have none.
+func (s *State) EffectiveLimits(team string) model.TeamLimits {
+	if team == "" {
+		return s.TeamLimits(team)
+	}
+
+	addresses := 0
+	for p := range s.VirtualIPPools() {
+		addresses += p.Size()
+	}
+	first, last := portRange(s.txn)
+	return s.TeamLimits(team).WithDefaults(last-first+1, addresses)
+}
+
+// TeamUsage returns what counts towards the limits, by team.
+func (s *State) TeamUsage() map[string]model.Usage {
+	add := usageCounter(s)
+	all := map[string]model.Usage{}
+	for c := range s.Clusters() {
+		u := all[c.Team]
+		add(&u, &c)
+		all[c.Team] = u
+	}
+	return all
+}
+
+// usageCounter returns the function that adds a cluster to a usage.
+func usageCounter(s *State) func(*model.Usage, *model.Cluster) {
+	pools := slices.Collect(s.VirtualIPPools())
+	return func(u *model.Usage, c *model.Cluster) {
+		n := c.Spec.Instances
+		if n == 0 { // a stopped cluster keeps its data
+			n = count(s.txn, instancesTable, c.Name+"\x00")
+		}
+		u.Add(n, c, pools)
+	}
+}
+
+// levelOfSetting returns the feature level of a setting. A server that ignored a quota would store a cluster that the
+// others refuse.
+func levelOfSetting(key, value string) int {
+	if key != SettingTeamLimits {
+		return 1
+	}
+
+	var all map[string]model.TeamLimits
+	_ = json.Unmarshal([]byte(value), &all) // validated by the API
+	for _, limits := range all {
+		if limits.HasQuotas() {
+			return 2
+		}
+	}
+	return 1
+}
+
+func (c PutSetting) minLevel() int { return levelOfSetting(c.Key, c.Value) }
+
+func (s Setting) minLevel() int { return levelOfSetting(s.Key, s.Value) }
+
 func checkLimits(txn *memdb.Txn, next *model.Cluster, earlier ...model.Cluster) error {
 	if next.Owner() == model.NoTeam {
 		return nil
 	}
 
-	pools := slices.Collect((&State{txn: txn}).VirtualIPPools())
-	addresses := 0
-	for _, p := range pools {
-		addresses += p.Size()
-	}
-	first, last := portRange(txn)
-	limits := teamLimits(txn, next.Team).WithDefaults(last-first+1, addresses)
-
-	add := func(u *model.Usage, c *model.Cluster) {
-		n := c.Spec.Instances
-		if n == 0 { // a stopped cluster keeps its data
-			n = count(txn, instancesTable, c.Name+"\x00")
-		}
-		u.Add(n, c, pools)
-	}
-
+	state := &State{txn: txn}
+	limits := state.EffectiveLimits(next.Team)
+	add := usageCounter(state)
 	all := map[string]*model.Cluster{}
 	for c := range rows[model.Cluster](txn, clustersTable, "id_prefix", "") {
 		if c.Team == next.Team {
@@ -115,7 +161,13 @@ func checkLimits(txn *memdb.Txn, next *model.Cluster, earlier ...model.Cluster) 
 	}
 	add(&after, next)
 
-	return limits.Check(next, before, after)
+	if err := limits.Check(next, before, after); err != nil {
+		return err
+	}
+	if lost := get[model.Reservation](txn, reservationsTable, next.Name); lost != nil && lost.Port != 0 && lost.IsFor(next) {
+		return nil // it is being recovered, and may have been over a quota before
+	}
+	return limits.CheckQuotas(next, before, after)
 }
 
 // checkHostAllowed refuses to place an instance of c on a host that its team may not use.

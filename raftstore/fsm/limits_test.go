@@ -72,3 +72,39 @@ func TestDefaultShareOfPorts(t *testing.T) {
 	m.fails(model.CodeRefused, "spec", of("greedy", 5))
 	m.must(of("other", 0))
 }
+
+func TestTeamQuotas(t *testing.T) {
+	m := newTestFSM(t)
+	cluster := func(name string, instances int, r model.Resources) PutCluster {
+		spec := model.ClusterSpec{Instances: instances, Resources: r}
+		return PutCluster{Cluster: model.Cluster{Name: name, Team: "acme", Spec: spec}}
+	}
+	const cpu, memory = "spec.resources.requests.cpu", "spec.resources.requests.memory"
+	small := model.Resources{CPURequest: 500, MemoryRequest: 1 << 30}
+	m.must(cluster("old", 2, model.Resources{}))
+
+	quotas := PutSetting{Key: SettingTeamLimits, Value: `{"*": {"cpu": 2, "memory": "4Gi"}}`}
+	if LevelOf(quotas) != 2 || LevelOf(PutSetting{Key: SettingTeamLimits, Value: `{"*": {"instances": 2}}`}) != 1 {
+		t.Error("exactly the quotas need level 2")
+	}
+	m.must(quotas, cluster("shop", 3, small))
+	m.fails(model.CodeRefused, cpu, cluster("blog", 2, small))
+	m.fails(model.CodeRefused, memory, cluster("blog", 1, model.Resources{CPURequest: 1, MemoryLimit: 2 << 30}))
+
+	// Reserving nothing is no way out, but an older cluster that does can still be changed.
+	m.fails(model.CodeRefused, cpu, cluster("blog", 1, model.Resources{}))
+	m.fails(model.CodeRefused, memory, cluster("shop", 3, model.Resources{CPURequest: 500}))
+	m.fails(model.CodeRefused, memory, cluster("shop", 2, model.Resources{CPURequest: 500}))
+	m.fails(model.CodeRefused, cpu, cluster("old", 3, model.Resources{}))
+	m.must(cluster("old", 1, model.Resources{}))
+
+	// Lower quotas block only growth, and no recovery.
+	m.must(PutSetting{Key: SettingTeamLimits, Value: `{"*": {"cpu": 0}}`}, cluster("shop", 2, small))
+	m.must(ReserveAddresses{Reservation: model.Reservation{Cluster: "lost", Team: "acme", Port: 5500}})
+	m.must(cluster("lost", 3, small))
+	m.fails(model.CodeRefused, cpu, cluster("lost", 4, small))
+
+	if u := m.state().TeamUsage()["acme"]; u.Instances != 6 || u.CPU != 2500 || u.Memory != 5<<30 {
+		t.Errorf("the usage is %+v", u)
+	}
+}

@@ -11,7 +11,7 @@ import (
 func New(env feature.Env) feature.Feature {
 	deps := NewDeps(env)
 	return feature.Feature{
-		Routes:            routes(env.Store),
+		Routes:            append(routes(env.Store), usageRoute(env)),
 		LeaderControllers: []service.Controller{deps.Poller()},
 		Reconcilers:       deps.Reconcilers(),
 		Planner:           feature.Planner{Prepare: []feature.Step{checkAllowed, describeMove}},
