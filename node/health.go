@@ -76,11 +76,14 @@ func (a *agent) recordHealth(err error, required bool, since time.Duration) {
 		notify(a.node.wakeDiskReport)
 	}
 	a.checkedAt = a.node.Clock()
-	if required && (err == nil || full) { // PostgreSQL is still alive when its disk is full
+	switch {
+	case required && (err == nil || full): // PostgreSQL is still alive when its disk is full
 		a.healthyAt = a.node.Clock()
 		a.starvedFor = 0
-	} else if errors.Is(err, ErrStarved) {
+	case errors.Is(err, ErrStarved):
 		a.starvedFor += a.node.Clock() - since
+	case required && !frozen && disk.Fault.State == "": // PostgreSQL may be asleep because it waits for this daemon
+		a.starvedFor += a.node.Budget.Excuse(a.node.Clock() - since)
 	}
 	a.mu.Unlock()
 

@@ -130,3 +130,26 @@ func TestFullDiskIsRememberedDuringStartup(t *testing.T) {
 		}
 	})
 }
+
+func TestOverloadExcusesMostOfAnUnansweredLogin(t *testing.T) {
+	stalled := DiskError{Fault: model.DiskFault{State: model.DiskStalled}}
+	for name, c := range map[string]struct {
+		overloaded bool
+		err        error
+		want       time.Duration
+	}{
+		"calm":         {false, context.DeadlineExceeded, 0},
+		"overloaded":   {true, context.DeadlineExceeded, 8 * time.Second},
+		"runnable":     {true, ErrStarved, 10 * time.Second},
+		"suspended":    {true, ErrFrozen, 0},
+		"stalled disk": {true, stalled, 0},
+	} {
+		a := &agent{node: newFixture(t).node}
+		if c.overloaded {
+			a.node.Budget.RecordWaits(time.Second, 3*time.Second, 1000)
+		}
+		if a.recordHealth(c.err, true, boot-10*time.Second); a.starvedFor != c.want {
+			t.Errorf("%s: %s of 10s are excused, want %s", name, a.starvedFor, c.want)
+		}
+	}
+}

@@ -55,6 +55,15 @@ func (b *Budget) Stretch(d time.Duration) time.Duration {
 	return d
 }
 
+// Excuse returns the part of d, in which PostgreSQL has not answered, that the present load explains. A timeout that
+// counts only the rest lasts as long as one from Stretch.
+func (b *Budget) Excuse(d time.Duration) time.Duration {
+	if b.Overloaded() {
+		return d - d/patience
+	}
+	return 0
+}
+
 // Relax is like Stretch for an interval that a failover waits for. It returns d while the host takes part in one.
 func (b *Budget) Relax(d time.Duration) time.Duration {
 	if !b.Overloaded() {

@@ -379,6 +379,8 @@ func (w *World) onHealthCheck(h int) {
 	switch {
 	case a.observed.State != ha.Running || x.pg.state != ha.Running || x.stalledUntil > w.now || w.isSuspended(h):
 		a.starvedFor += ha.CheckDelay(a.checkedAt, w.now)
+	case a.loginEnds > w.now+ha.CheckInterval && x.machine.cores > 0: // at worst, PostgreSQL is never seen to wait
+		a.starvedFor += x.machine.budget.Excuse(w.now - max(a.checkedAt, a.healthyAt))
 	case a.loginEnds > w.now+ha.CheckInterval:
 		a.starvedFor += w.now - max(a.checkedAt, a.healthyAt)
 	default:

@@ -171,6 +171,22 @@ func TestSlowHostsGetNoMoreWork(t *testing.T) {
 	f.expectCalm(t, calm)
 }
 
+func TestSlowLoginsOnAnOverloadedHostCauseNoElection(t *testing.T) {
+	t.Parallel()
+	f := newBusyFleet(t, 4, true)
+	w := f.movePrimaryOffLeader(t)
+	before := f.elections()
+
+	m := w.hosts[0].machine
+	m.others = 300 // a standby's probe takes seconds
+	f.run(t, 2*time.Second)
+	w.hosts[0].agent.loginEnds = w.now + 20*time.Second
+	f.run(t, 25*time.Second)
+	if n := f.elections() - before; n > 0 {
+		t.Errorf("%d elections", n)
+	}
+}
+
 func TestPrimaryOnAnOverloadedHostIsReplaced(t *testing.T) {
 	t.Parallel()
 	for name, fault := range map[string]func(*World){
