@@ -50,6 +50,8 @@ type TeamUsage struct {
 	Storage    Quota  `json:"storage"` // bytes of the declared volumes
 	// UsedBytes is the data and WAL of all instances, as they have last reported it.
 	UsedBytes int64 `json:"usedBytes"`
+	// Unmeasured is the number of instances that UsedBytes lacks, because they have not reported their volumes yet.
+	Unmeasured int `json:"unmeasured,omitempty"`
 }
 
 // Quota is an amount that counts towards a limit of the setting team_limits. It exceeds a limit that was lowered later.

@@ -76,6 +76,10 @@ func (q question[T]) put(ctx context.Context, s *session, args []string) error {
 		})
 	}
 
+	s.slowNotice.Stop()
+	s.slowNotice = startNotice(s.App.ErrWriter, "asking the clusters ...")
+	defer s.slowNotice.Stop()
+
 	all, err := client.AskAll(ctx, s.api, q.ask)
 	if err != nil {
 		return err

@@ -85,10 +85,14 @@ func printTeamUsage(s *session, out api.TeamUsages) error {
 	return s.print(out, func(w io.Writer) {
 		fmt.Fprintln(w, "TEAM\tCLUSTERS\tINSTANCES\tPORTS\tVIRTUAL IPS\tCPUS\tMEMORY\tSTORAGE\tUSED")
 		for _, t := range out.Teams {
+			used := model.FormatBytes(t.UsedBytes)
+			if t.Unmeasured > 0 {
+				used = "at least " + used
+			}
 			rowf(w, "%s\n", cells{
 				orDash(t.Team), quotaCell(t.Clusters, number), quotaCell(t.Instances, number), quotaCell(t.Ports, number),
 				quotaCell(t.VirtualIPs, number), quotaCell(t.CPU, model.FormatCPU), quotaCell(t.Memory, model.FormatBytes),
-				quotaCell(t.Storage, model.FormatBytes), model.FormatBytes(t.UsedBytes),
+				quotaCell(t.Storage, model.FormatBytes), used,
 			})
 		}
 	})

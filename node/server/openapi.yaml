@@ -6819,6 +6819,7 @@ components:
         memory: {$ref: '#/components/schemas/Quota', description: reserved bytes}
         storage: {$ref: '#/components/schemas/Quota', description: bytes of the declared volumes}
         usedBytes: {type: integer, description: '`usedBytes` is the data and WAL of all instances, as they have last reported it.'}
+        unmeasured: {type: integer, description: '`unmeasured` is the number of instances that `usedBytes` lacks, because they have not reported their volumes yet.'}
     TeamUsages:
       type: object
       description: TeamUsages is the response of GET /v1/team-usage.

@@ -1,7 +1,9 @@
 package teams
 
 import (
+	"iter"
 	"net/http"
+	"slices"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
@@ -12,15 +14,18 @@ import (
 // usageRoute returns the route that sums up the clusters of each team.
 func usageRoute(env feature.Env) server.Route {
 	list := func(w http.ResponseWriter, _ *http.Request, view server.View) error {
-		used := map[string]int64{} // bytes, by team
+		counted := view.State.TeamUsage()
+		teams := map[string]*api.TeamUsage{}
 		for c := range view.Clusters() {
-			used[c.Team] += usedBytes(env.LiveStatus(c.Name))
+			if teams[c.Team] == nil {
+				teams[c.Team] = new(describeUsage(c.Team, counted[c.Team], view.State.EffectiveLimits(c.Team)))
+			}
+			addVolumes(teams[c.Team], view.State.Instances(c.Name), env.LiveStatus(c.Name))
 		}
 
-		counted := view.State.TeamUsage()
 		out := api.TeamUsages{Meta: view.Meta, Teams: []api.TeamUsage{}}
-		for _, team := range sortedKeys(used) {
-			out.Teams = append(out.Teams, describeUsage(team, counted[team], view.State.EffectiveLimits(team), used[team]))
+		for _, name := range sortedKeys(teams) {
+			out.Teams = append(out.Teams, *teams[name])
 		}
 		return server.WriteJSON(w, view.Meta, out)
 	}
@@ -34,16 +39,21 @@ func usageRoute(env feature.Env) server.Route {
 	}
 }
 
-func usedBytes(instances []api.LiveStatus) (sum int64) {
-	for _, live := range instances {
-		for _, v := range live.Volumes {
-			sum += v.UsedBytes
+// addVolumes adds what the instances of a cluster have reported about their volumes.
+func addVolumes(to *api.TeamUsage, instances iter.Seq[model.Instance], live []api.LiveStatus) {
+	for i := range instances {
+		at := slices.IndexFunc(live, func(l api.LiveStatus) bool { return l.Incarnation == i.Incarnation })
+		if at < 0 || len(live[at].Volumes) == 0 {
+			to.Unmeasured++
+			continue
+		}
+		for _, v := range live[at].Volumes {
+			to.UsedBytes += v.UsedBytes
 		}
 	}
-	return sum
 }
 
-func describeUsage(team string, u model.Usage, l model.TeamLimits, usedBytes int64) api.TeamUsage {
+func describeUsage(team string, u model.Usage, l model.TeamLimits) api.TeamUsage {
 	count := func(n int, limit *int) api.Quota {
 		if limit == nil {
 			return api.Quota{Counted: int64(n)}
@@ -60,7 +70,6 @@ func describeUsage(team string, u model.Usage, l model.TeamLimits, usedBytes int
 		CPU:        api.Quota{Counted: u.CPU, Limit: l.CPUQuota()},
 		Memory:     api.Quota{Counted: u.Memory, Limit: l.MemoryQuota()},
 		Storage:    api.Quota{Counted: u.Storage},
-		UsedBytes:  usedBytes,
 	}
 	if l.Storage != "" {
 		out.Storage.Limit = new(model.SizeBytes(l.Storage))
