@@ -6,6 +6,7 @@ import "github.com/pgctl/pgctl/model"
 type Answers[T any] struct {
 	Answers    []T          `json:"answers" output:"items"` // by the names of their clusters
 	Unanswered []Unanswered `json:"unanswered,omitempty"`
+	Stopped    []string     `json:"stopped,omitempty"` // the clusters that were not asked
 
 	shortfalls []model.Shortfall
 }

@@ -13,7 +13,7 @@ type TeamLimits struct {
 	HostLabels map[string]string `json:"hostLabels,omitempty"` // labels that those hosts must have
 	Instances  *int              `json:"instances,omitempty"`  // in all its clusters
 	Storage    string            `json:"storage,omitempty"`    // sum of the volumes of those instances; see ParseSize
-	CPU        *float64          `json:"cpu,omitempty"`        // that those instances reserve in all
+	CPU        *CPUs             `json:"cpu,omitempty"`        // that those instances reserve in all
 	Memory     string            `json:"memory,omitempty"`     // likewise; see ParseSize
 	Clusters   *int              `json:"clusters,omitempty"`
 	Ports      *int              `json:"ports,omitempty"`      // one for each cluster and pooler

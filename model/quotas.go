@@ -5,10 +5,28 @@ import (
 	"fmt"
 	"math"
 	"strconv"
+	"strings"
 )
 
 // maxCPUQuota keeps a quota in millicores far from an overflow.
 const maxCPUQuota = 1e9
+
+// CPUs is a number of them. In JSON it may also be a string, as in a manifest: "0.5" or "500m".
+type CPUs float64
+
+// UnmarshalJSON implements json.Unmarshaler. It fails unless data is such a quantity, and not negative.
+func (c *CPUs) UnmarshalJSON(data []byte) error {
+	text, isMilli := strings.CutSuffix(strings.Trim(string(data), `"`), "m")
+	n, err := strconv.ParseFloat(text, 64)
+	if isMilli {
+		n /= 1000
+	}
+	if isInRange := n >= 0 && n <= maxCPUQuota; err != nil || !isInRange {
+		return fmt.Errorf("cpu %.40s is not a number of CPUs such as 8, 0.5 or 500m", data)
+	}
+	*c = CPUs(n)
+	return nil
+}
 
 // ReservedCPU returns the millicores that each instance reserves. As in Kubernetes, a limit stands in for a missing
 // request.
@@ -24,9 +42,6 @@ func (l TeamLimits) validateQuotas() error {
 	if _, ok := ParseSize(l.Memory); l.Memory != "" && !ok {
 		return fmt.Errorf("memory %.40q is not a size such as 64Gi", l.Memory)
 	}
-	if l.CPU != nil && (*l.CPU < 0 || *l.CPU > maxCPUQuota) {
-		return fmt.Errorf("cpu %g is not a number of CPUs such as 8 or 0.5", *l.CPU)
-	}
 	return nil
 }
 
@@ -35,7 +50,7 @@ func (l TeamLimits) CPUQuota() *int64 {
 	if l.CPU == nil {
 		return nil
 	}
-	return new(int64(math.Round(*l.CPU * 1000)))
+	return new(int64(math.Round(float64(*l.CPU) * 1000)))
 }
 
 // MemoryQuota returns l.Memory in bytes, or nil if there is no limit.
@@ -70,8 +85,8 @@ func (l TeamLimits) CheckQuotas(c *Cluster, before, after Usage) error {
 		case q.reserved == 0 && (after.Instances > before.Instances || q.after < q.before):
 			return Errorf(CodeRefused, "is required, because team %s has a limit on %s", c.Team, q.what).At(field)
 		case q.after > max(q.before, *q.limit):
-			return Errorf(CodeRefused, "the instances of team %s would reserve %s in all, but its limit on %s is %s",
-				c.Team, q.format(q.after), q.what, q.format(*q.limit)).At(field).WithHint(limitHint)
+			return Errorf(CodeRefused, "the instances of team %s would reserve more %s than its limit: %s instead of %s",
+				c.Team, q.what, q.format(q.after), q.format(*q.limit)).At(field).WithHint(limitHint)
 		}
 	}
 	return nil

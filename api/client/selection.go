@@ -49,7 +49,14 @@ func AskAll[T any](
 	if err != nil {
 		return out, err
 	}
-	clusters := slices.DeleteFunc(list.Clusters, func(c api.ClusterSummary) bool { return c.Health == api.LevelStopped })
+	var clusters []api.ClusterSummary
+	for _, cluster := range list.Clusters {
+		if cluster.Health == api.LevelStopped {
+			out.Stopped = append(out.Stopped, cluster.Name)
+		} else {
+			clusters = append(clusters, cluster)
+		}
+	}
 
 	answers := make([]T, len(clusters))
 	failures := make([]error, len(clusters))

@@ -11,6 +11,7 @@ import (
 	"strconv"
 
 	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/selection"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
@@ -18,6 +19,8 @@ import (
 
 // maxLength is in bytes. It has room for the names of 300 clusters.
 const maxLength = 20 << 10
+
+const listHint = "pgctl list --show-labels shows the teams and labels"
 
 const (
 	keyName    = "name"
@@ -32,14 +35,14 @@ type Selector struct {
 	health   labels.Requirements
 }
 
-// Parse fails with model.CodeInvalid if text is malformed or empty, has an empty value, or names an unknown health.
+// Parse fails with model.CodeInvalid if text is malformed or empty, or has a value that is empty or impossible.
 func Parse(text string) (s Selector, _ error) {
 	if len(text) > maxLength {
 		return s, invalid("is longer than %d KiB", maxLength>>10)
 	}
 	all, err := labels.ParseToRequirements(text)
 	if err != nil {
-		return s, invalid("%.300w", err)
+		return s, invalid("%.100q is malformed", text) // the parser's message quotes its own grammar
 	}
 	if len(all) == 0 {
 		return s, invalid("is empty")
@@ -68,6 +71,9 @@ func checkValues(r labels.Requirement) error {
 		if value == "" { // as in env!=$UNSET
 			return invalid("%s has an empty value", r.Key())
 		}
+		if _, err := strconv.Atoi(value); r.Key() == keyVersion && err != nil {
+			return invalid("%q is not a major version, such as 17", value)
+		}
 		if r.Key() == keyHealth && !slices.Contains(levels, value) {
 			return model.Invalid(api.SelectorParam, "%q is none of the levels of health %v", value, levels).
 				Suggest(value, levels)
@@ -82,14 +88,14 @@ func invalid(format string, args ...any) error {
 }
 
 // Select returns the names of the clusters that match. It calls healthOf only if s asks about the health. It fails with
-// model.CodeNotFound if no cluster has one of the labels, or if none would match whatever its health.
+// model.CodeNotFound if no cluster has one of the labels or values, or if none would match whatever its health.
 func (s Selector) Select(all []*model.Cluster, healthOf func(names []string) map[string]api.Level) ([]string, error) {
-	known := map[string]bool{keyName: true, keyTeam: true, keyVersion: true}
+	known := map[string][]string{keyName: nil, keyTeam: nil, keyVersion: nil} // the values, by key
 	var names []string
 	for _, c := range all {
 		values := valuesOf(c)
-		for key := range values {
-			known[key] = true
+		for key, value := range values {
+			known[key] = append(known[key], value)
 		}
 		if matches(s.declared, values) {
 			names = append(names, c.Name)
@@ -97,14 +103,13 @@ func (s Selector) Select(all []*model.Cluster, healthOf func(names []string) map
 	}
 
 	for _, r := range s.declared {
-		if !known[r.Key()] {
-			return nil, model.Errorf(model.CodeNotFound, "no cluster has the label %s", r.Key()).
-				Suggest(r.Key(), append(slices.Sorted(maps.Keys(known)), keyHealth))
+		if err := checkKnown(r, known); err != nil {
+			return nil, err
 		}
 	}
 	if len(names) == 0 && len(s.declared) > 0 {
 		return nil, model.Errorf(model.CodeNotFound, "no cluster matches %.300s", labels.NewSelector().Add(s.declared...)).
-			WithHint("pgctl list --show-labels shows the teams and labels")
+			WithHint(listHint)
 	}
 	if len(s.health) == 0 {
 		return names, nil
@@ -114,6 +119,26 @@ func (s Selector) Select(all []*model.Cluster, healthOf func(names []string) map
 	return slices.DeleteFunc(names, func(name string) bool {
 		return !matches(s.health, labels.Set{keyHealth: string(levels[name])})
 	}), nil
+}
+
+// checkKnown refuses a key or value that no cluster has. A version may be one that all have left.
+func checkKnown(r labels.Requirement, known map[string][]string) error {
+	values, isKnown := known[r.Key()]
+	if !isKnown {
+		return model.Errorf(model.CodeNotFound, "no cluster has the label %s", r.Key()).
+			Suggest(r.Key(), append(slices.Sorted(maps.Keys(known)), keyHealth))
+	}
+	if r.Key() == keyVersion || r.Operator() == selection.GreaterThan || r.Operator() == selection.LessThan {
+		return nil
+	}
+
+	for _, value := range r.ValuesUnsorted() {
+		if !slices.Contains(values, value) {
+			return model.Errorf(model.CodeNotFound, "no cluster matches %s=%s", r.Key(), value).
+				WithHint(listHint).Suggest(value, slices.Compact(slices.Sorted(slices.Values(values))))
+		}
+	}
+	return nil
 }
 
 func valuesOf(c *model.Cluster) labels.Set {

@@ -36,6 +36,7 @@ func TestSelect(t *testing.T) {
 		"!env":                       "scratch",
 		" env in (prod, dev) ":       "books cart",
 		"team=shop":                  "books cart", // a label cannot pass for the team
+		"version!=14,team":           "books cart",
 		"!team":                      "scratch",
 		"version<18,version>15":      "cart",
 		"name notin (books,cart)":    "scratch",
@@ -58,6 +59,10 @@ func TestTyposAreRefused(t *testing.T) {
 		"env prod":                   model.CodeInvalid,
 		"health!=helthy":             model.CodeInvalid,
 		strings.Repeat("env,", 6000): model.CodeInvalid,
+		"version=15.18":              model.CodeInvalid,
+		"env!=prdo":                  model.CodeNotFound,
+		"name in (books,crat)":       model.CodeNotFound,
+		"env=dev,version=15":         model.CodeNotFound,
 		"evn!=prod":                  model.CodeNotFound,
 		"env=prdo":                   model.CodeNotFound,
 		"team=shp,health=down":       model.CodeNotFound,

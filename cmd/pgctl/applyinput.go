@@ -52,7 +52,7 @@ func readManifests(path string, stdin io.Reader) (all []manifest, _ error) {
 	}
 	for _, f := range files {
 		if f.Problem != "" {
-			return nil, usageError("%s %s", f.Path, f.Problem).At("file")
+			return nil, usageError("%s %s", f.Path, f.Problem)
 		}
 		all = append(all, manifest{name: f.Path, text: f.Data})
 	}

@@ -71,8 +71,16 @@ func (s *session) previewMerge(ctx context.Context, files []manifest) error {
 	if err != nil {
 		return err
 	}
-	if err := s.printGitSource(source); err != nil || source.Status.State == model.GitSynced {
+
+	s.progressf("after a merge, git source %s would report this; nothing was changed", source.Config.Name)
+	if err := s.print(source, func(w io.Writer) { printGitStatus(w, source.Config, source.Status) }); err != nil {
 		return err
+	}
+	switch source.Status.State {
+	case model.GitSynced:
+		return nil
+	case model.GitFailed:
+		return model.Errorf(model.CodeInternal, "git source %s would have errors with these files", source.Config.Name)
 	}
 	return exitError(exitDifferent)
 }

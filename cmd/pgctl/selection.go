@@ -16,8 +16,8 @@ import (
 // selectorFlags returns the options of a command that can act on many clusters. Read them with session.selector.
 func selectorFlags() []cli.Flag {
 	return []cli.Flag{
-		&cli.StringFlag{
-			Name: "selector", Aliases: []string{"l"},
+		&cli.StringSliceFlag{
+			Name: "selector", Aliases: []string{"l"}, KeepSpace: true, // a blank one must not pass for none
 			Usage: "only the clusters whose labels, name, team, version and health match `SELECTOR`, as in env=prod,version<17",
 		},
 		teamFlag("only the clusters of `TEAM`"),
@@ -26,10 +26,7 @@ func selectorFlags() []cli.Flag {
 
 // selector returns what selectorFlags select, or "" for all clusters.
 func (s *session) selector() string {
-	var requirements []string
-	if s.IsSet("selector") {
-		requirements = append(requirements, s.String("selector"))
-	}
+	requirements := slices.Clone(s.StringSlice("selector"))
 	if s.IsSet("team") {
 		requirements = append(requirements, "team="+s.String("team"))
 	}
@@ -83,6 +80,9 @@ func (q question[T]) put(ctx context.Context, s *session, args []string) error {
 	all, err := client.AskAll(ctx, s.api, q.ask)
 	if err != nil {
 		return err
+	}
+	if len(all.Stopped) > 0 {
+		s.progressf("not asked, because they are stopped: %s", listCell(all.Stopped))
 	}
 	return s.print(all, func(w io.Writer) { q.printAll(w, all) })
 }

@@ -28,7 +28,7 @@ func printFleet(w io.Writer, list []api.ClusterStatus) {
 		}
 
 		printClusterStatus(w, group[0], true)
-		fmt.Fprintf(w, "  the same problems have %s\n", listCell(namesOf(group[1:])))
+		fmt.Fprintf(w, "  with the same problems: %s\n", listCell(namesOf(group[1:])))
 	}
 
 	var busy, noted []string

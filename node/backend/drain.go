@@ -52,7 +52,7 @@ func (h *handlers) drain(w http.ResponseWriter, r *http.Request) error {
 	if dryrun.Is(r.Context()) {
 		out.Plan = h.planDrain(r.Context(), view.State, host.Name, departures)
 		if host.Server {
-			out.Plan = append(out.Plan, "move the Raft vote of "+host.Name+" to a host that is no server, once there is one")
+			out.Plan = append(out.Plan, "move the Raft vote of "+host.Name+" to a host that is no server, if there is one")
 		}
 	}
 	return server.WriteResult(w, r, index, out)
@@ -106,9 +106,9 @@ func (h *handlers) planDeparture(ctx context.Context, state *fsm.State, i model.
 
 	line := "move standby " + i.Name + destination
 	if primary, _ := state.Primary(c.Name); primary.Name == i.Name {
-		line = "move primary " + i.Name + destination + " as a standby, after a switchover"
+		line = "move primary " + i.Name + destination + ", with a switchover once its copy is ready"
 		if wait := state.Maintenance().SwitchoverWait(&c, time.Now()); wait != nil {
-			line += ", which " + wait.Message
+			line += "; the switchover " + wait.Message
 		}
 		if found := h.Controller.UnloggedTables(ctx, &c); found.AtRisk() {
 			line += "; " + found.Warning()
