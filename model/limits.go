@@ -117,7 +117,8 @@ func (u *Usage) Add(n int, c *Cluster, pools []VirtualIPPool) {
 	u.Memory = add(u.Memory, float64(c.Spec.Resources.ReservedMemory()))
 }
 
-const limitHint = "stopped and deleted clusters count until they are purged; an admin can change the setting team_limits"
+const limitHint = "stopped and deleted clusters count until they are purged; " +
+	"an admin can change the setting team_limits"
 
 // Check returns a CodeRefused error if changing c takes its team's usage from before to after, and that is an increase
 // beyond a limit. A team that is over a limit can therefore still make other changes.

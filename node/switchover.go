@@ -44,7 +44,9 @@ func (c *controller) afterCheckpoint(
 
 // switchOver prepares a switchover, and then queues r unless the primary has changed. It does nothing while a
 // preparation or another request is pending; a later round retries.
-func (c *controller) switchOver(ctx context.Context, l model.Leadership, instances []model.Instance, r *pendingRequest) {
+func (c *controller) switchOver(
+	ctx context.Context, l model.Leadership, instances []model.Instance, r *pendingRequest,
+) {
 	now := c.node.Clock()
 	switch last := c.preparations[l.Cluster]; {
 	case !c.isFree(checkpointKey(l.Cluster)):

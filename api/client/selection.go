@@ -34,7 +34,8 @@ func checkSelected(ctx context.Context, r request, response *http.Response) erro
 	if _, applies := selectorOf(ctx, r); !applies || response.Header.Get(api.HeaderSelected) != "" {
 		return nil
 	}
-	return model.Errorf(model.CodeUnavailable, "the daemon at %s is too old to select clusters", response.Request.URL.Host).
+	address := response.Request.URL.Host
+	return model.Errorf(model.CodeUnavailable, "the daemon at %s is too old to select clusters", address).
 		WithHint("run pgctl system upgrade")
 }
 

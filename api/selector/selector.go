@@ -142,7 +142,8 @@ func checkKnown(r labels.Requirement, known map[string][]string) error {
 }
 
 func valuesOf(c *model.Cluster) labels.Set {
-	values := labels.Merge(c.Labels, labels.Set{keyName: c.Name, keyTeam: c.Team, keyVersion: strconv.Itoa(c.Spec.Version)})
+	own := labels.Set{keyName: c.Name, keyTeam: c.Team, keyVersion: strconv.Itoa(c.Spec.Version)}
+	values := labels.Merge(c.Labels, own)
 	if c.Team == "" {
 		delete(values, keyTeam)
 	}

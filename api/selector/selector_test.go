@@ -12,7 +12,10 @@ import (
 var clusters = []*model.Cluster{
 	{Name: "books", Team: "shop", Labels: map[string]string{"env": "prod"}, Spec: model.ClusterSpec{Version: 15}},
 	{Name: "cart", Team: "shop", Labels: map[string]string{"env": "dev"}, Spec: model.ClusterSpec{Version: 17}},
-	{Name: "scratch", Labels: map[string]string{"team": "shop", "health": "healthy"}, Spec: model.ClusterSpec{Version: 18}},
+	{
+		Name: "scratch", Labels: map[string]string{"team": "shop", "health": "healthy"},
+		Spec: model.ClusterSpec{Version: 18},
+	},
 }
 
 func healthOf([]string) map[string]api.Level {

@@ -164,7 +164,8 @@ func checkLimits(txn *memdb.Txn, next *model.Cluster, earlier ...model.Cluster) 
 	if err := limits.Check(next, before, after); err != nil {
 		return err
 	}
-	if lost := get[model.Reservation](txn, reservationsTable, next.Name); lost != nil && lost.Port != 0 && lost.IsFor(next) {
+	lost := get[model.Reservation](txn, reservationsTable, next.Name)
+	if lost != nil && lost.Port != 0 && lost.IsFor(next) {
 		return nil // it is being recovered, and may have been over a quota before
 	}
 	return limits.CheckQuotas(next, before, after)

@@ -265,7 +265,8 @@ func TestPreview(t *testing.T) {
 	f.add(repository.Bare, `,"role":"admin","path":"db","prune":true`)
 	f.sync("synced: synced synced")
 
-	withSockets := strings.Replace(apitest.Manifest("books", 0), "spec: {", "spec: {pgctl: {socketDirectories: [/etc/x]}, ", 1)
+	const onlyForAdmins = "spec: {pgctl: {socketDirectories: [/etc/x]}, "
+	withSockets := strings.Replace(apitest.Manifest("books", 0), "spec: {", onlyForAdmins, 1)
 	files := []fetch.File{
 		{Path: "db/books.yaml", Data: []byte(withSockets)}, {Path: "db/settings.yaml", Data: []byte(settings(2))},
 	}
