@@ -20,6 +20,7 @@ type Clusters struct {
 type ClusterSummary struct {
 	Name      string   `json:"name"`
 	Team      string   `json:"team,omitempty"`
+	Class     string   `json:"class,omitempty"`
 	Version   int      `json:"version"`
 	Instances int      `json:"instances"` // desired number
 	Port      int      `json:"port"`

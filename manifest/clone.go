@@ -252,6 +252,7 @@ func CloneOf(source model.Cluster, name string, target model.Clone) *model.Clust
 }
 
 // Shrink leaves a result of CloneOf one instance, and no virtual IP, pooler, replication slot, archive or backups.
+// It keeps the backups if its class demands them.
 func Shrink(c *model.Cluster) *model.Cluster {
 	s := &c.Spec
 	s.Instances = 1
@@ -259,7 +260,9 @@ func Shrink(c *model.Cluster) *model.Cluster {
 	s.VirtualIPs = nil
 	s.Pooler = model.Pooler{}
 	s.Slots = nil
-	s.Backup = model.Backup{Repository: model.Repository{URL: model.NoRepository}}
+	if !fixesBackups(c) {
+		s.Backup = model.Backup{Repository: model.Repository{URL: model.NoRepository}}
+	}
 	s.LogicalBackup = model.LogicalBackup{}
 	return c
 }

@@ -12,8 +12,10 @@ import (
 )
 
 // Encode returns c as a YAML manifest that Parse reads back unchanged. It omits the fields that the store assigns:
-// Port, Revision and Deleted. It returns CodeInternal if the YAML encoder rejects a value.
+// Port, Revision and Deleted, and the values that c has from its class. It returns CodeInternal if the YAML encoder
+// rejects a value.
 func Encode(c *model.Cluster) ([]byte, error) {
+	c = c.WithoutInherited()
 	e := newEncoder()
 	for _, s := range sections {
 		for _, f := range s.fields {

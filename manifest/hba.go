@@ -8,15 +8,22 @@ import (
 	"github.com/pgctl/pgctl/postgres/hba"
 )
 
+const hbaPath = "spec.patroni.pg_hba"
+
 // hbaSection covers the user's pg_hba.conf lines.
 var hbaSection = section{
 	fields: []field{
-		use("spec.patroni.pg_hba", (*reader).hba,
+		use(hbaPath, func(r *reader, p *element) { r.hba(p, &r.cluster.Spec.HBA) },
 			listOf(text(""), "Lines that replace the default client rules of pg_hba.conf")),
+		bind(model.AddedHBAField, func(s *spec) *[]string { return &s.AddedHBA }, (*reader).hba,
+			listOf(text(""), "Lines of pg_hba.conf that precede the client rules, and follow those of the class")),
 	},
 	check:  (*reader).checkHBAMethods,
-	encode: func(e *encoder, c *model.Cluster) { e.setOptional("spec.patroni.pg_hba", c.Spec.HBA) },
-	diff:   diffHBA,
+	encode: func(e *encoder, c *model.Cluster) { e.setOptional(hbaPath, c.Spec.HBA) },
+	diff: func(d *differ, old, new *model.Cluster) {
+		d.hba(hbaPath, old.Spec.HBA, new.Spec.HBA)
+		d.hba(model.AddedHBAField, old.Spec.AddedHBA, new.Spec.AddedHBA)
+	},
 }
 
 // internalRole returns the pgctl role that the rule would admit, or "". The rules that pgctl writes first
@@ -38,7 +45,7 @@ func unauthenticated(rule hba.Rule) bool {
 	})
 }
 
-func (r *reader) hba(p *element) {
+func (r *reader) hba(p *element, lines *[]string) {
 	for _, c := range r.list(p) {
 		line, ok := r.text(c)
 		if !ok {
@@ -58,26 +65,24 @@ func (r *reader) hba(p *element) {
 		if unauthenticated(rule) {
 			r.warn(c, rule.Method+" lets matching clients log in without a password as any role except pgctl's")
 		}
-		r.cluster.Spec.HBA = append(r.cluster.Spec.HBA, line)
+		*lines = append(*lines, line)
 	}
 }
 
 // checkHBAMethods refuses a method that the version lacks. No rehearsal of an upgrade loads the user's lines.
 func (r *reader) checkHBAMethods() {
 	const withoutRadius = 19
-	for _, line := range r.cluster.Spec.HBA {
+	for _, line := range r.cluster.Spec.UserHBA() {
 		if rule, _ := hba.Parse(line); rule.Method == "radius" && r.cluster.Spec.Version >= withoutRadius {
-			r.invalid(r.at("spec.patroni.pg_hba"), "uses the method radius, which PostgreSQL %d removed", withoutRadius)
+			r.invalid(r.at(hbaPath), "uses the method radius, which PostgreSQL %d removed", withoutRadius)
 			return
 		}
 	}
 }
 
-// diffHBA records the removed and added lines. If only the order changed it records all lines, because the first
+// hba records the removed and added lines. If only the order changed it records all lines, because the first
 // match wins.
-func diffHBA(d *differ, old, new *model.Cluster) {
-	from := old.Spec.HBA
-	to := new.Spec.HBA
+func (d *differ) hba(path string, from, to []string) {
 	if slices.Equal(from, to) {
 		return
 	}
@@ -93,7 +98,7 @@ func diffHBA(d *differ, old, new *model.Cluster) {
 	}
 
 	d.changes = append(d.changes, Change{
-		Path:   "spec.patroni.pg_hba",
+		Path:   path,
 		Old:    strings.Join(redactHBA(removed), "\n"),
 		New:    strings.Join(redactHBA(added), "\n"),
 		Effect: EffectReload,

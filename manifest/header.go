@@ -65,6 +65,8 @@ func foreignKind(n *yaml.Node) (kind string, foreign bool) {
 	switch {
 	case kind == "PostgresTeam" || kind == "OperatorConfiguration": // the operator's other kinds
 		return kind, true
+	case kind == KindClass:
+		return kind, true
 	case kind == "" || version == "" || kind == "List" || strings.HasPrefix(version, "acid.zalan.do"):
 		return kind, false
 	}

@@ -51,6 +51,8 @@ type Options struct {
 	// DefaultVersion returns the major version of a cluster whose manifest has none. If it is nil or returns 0, the
 	// version stays 0, and Validate refuses the cluster.
 	DefaultVersion func(*model.Cluster) int
+	// ExpectClasses leaves out the warning about objects of KindClass, which the caller reads with ParseClasses.
+	ExpectClasses bool
 }
 
 // Document is one parsed cluster and its warnings, in line order.
@@ -101,8 +103,9 @@ type file struct {
 	clusters  map[string]int // line of each cluster name seen so far
 	expanded  int            // bytes counted toward maxExpanded
 
-	wantTeams bool // read objects of kind PostgresTeam instead of clusters
-	teams     []model.PostgresTeam
+	wanted  string // the kind of objects to read instead of clusters
+	teams   []model.PostgresTeam
+	classes []model.Class
 }
 
 func (f *file) read(data []byte) {
@@ -137,7 +140,7 @@ func (f *file) parse(data []byte) {
 	}
 	if err != nil {
 		f.syntaxError(err)
-	} else if len(f.documents)+len(f.problems)+len(f.skipped) == 0 && !f.wantTeams {
+	} else if len(f.documents)+len(f.problems)+len(f.skipped) == 0 && f.wanted == "" {
 		f.add(0, "", model.Errorf(model.CodeInvalid, "contains no manifest").
 			WithHint("a manifest needs apiVersion, kind, metadata and spec"))
 	}
@@ -188,8 +191,10 @@ func (f *file) document(n *yaml.Node) {
 	for _, item := range objects(n) {
 		switch {
 		case f.skip(item):
-		case !f.wantTeams:
+		case f.wanted == "":
 			f.cluster(newElement(nil, "", item))
+		case f.wanted == KindClass:
+			f.class(newElement(nil, "", item))
 		default:
 			f.team(newElement(nil, "", item))
 		}
@@ -199,8 +204,8 @@ func (f *file) document(n *yaml.Node) {
 // skip reports whether n is a Kubernetes object of another kind, and if so records a warning.
 func (f *file) skip(n *yaml.Node) bool {
 	kind, foreign := foreignKind(n)
-	if f.wantTeams {
-		return kind != "PostgresTeam" && kind != "List"
+	if f.wanted != "" {
+		return kind != f.wanted && kind != "List"
 	}
 
 	reason := "pgctl reads only kind postgresql"
@@ -209,6 +214,11 @@ func (f *file) skip(n *yaml.Node) bool {
 		reason = "apply it with pgctl access team apply"
 	case "OperatorConfiguration":
 		reason = "apply it with pgctl system setting apply"
+	case KindClass:
+		if f.options.ExpectClasses {
+			return true
+		}
+		reason = "pgctl apply stores it with a separate request, POST /v1/classes"
 	case "Secret":
 		reason = "pgctl apply stores it with a separate request, POST /v1/secrets"
 	}

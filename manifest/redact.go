@@ -21,6 +21,10 @@ func Redact(c *model.Cluster) *model.Cluster {
 		status.Upgrade = new(*status.Upgrade)
 		status.Upgrade.Parameters = redactParameters(status.Upgrade.Parameters)
 	}
+	if status.Inherited != nil {
+		status.Inherited = new(*status.Inherited)
+		status.Inherited.From = RedactClass(status.Inherited.From)
+	}
 	if status.Restore != nil {
 		status.Restore = new(*status.Restore)
 		status.Restore.Origin = redactOrigin(status.Restore.Origin)
@@ -53,6 +57,7 @@ func redactSpec(spec model.ClusterSpec) model.ClusterSpec {
 	}
 
 	spec.HBA = redactHBA(spec.HBA)
+	spec.AddedHBA = redactHBA(spec.AddedHBA)
 	return spec
 }
 
@@ -87,7 +92,7 @@ func IsRedacted(c *model.Cluster) bool {
 	for _, settings := range c.Spec.SessionDefaults() {
 		values = slices.AppendSeq(values, maps.Values(settings))
 	}
-	return slices.ContainsFunc(c.Spec.HBA, hidden) || c.Spec.Clone.Mask == redact.Hidden ||
+	return slices.ContainsFunc(c.Spec.UserHBA(), hidden) || c.Spec.Clone.Mask == redact.Hidden ||
 		hidden(c.Spec.ArchiveCommand) || slices.ContainsFunc(values, hidden)
 }
 

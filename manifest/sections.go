@@ -36,6 +36,7 @@ var sections = []section{
 	listenSection,
 	placementSection,
 	windowsSection,
+	classSection,
 	tuningSection,
 	durabilitySection,
 	unloggedSection,

@@ -27,6 +27,8 @@ func fullCluster() *model.Cluster {
 		Parameters:    map[string]string{"wal_level": "logical"},
 		InitDB:        map[string]string{"encoding": "UTF8"},
 		HBA:           []string{"local all all peer"},
+		AddedHBA:      []string{"host all intruder all reject"},
+		Class:         "gold",
 		SourceRanges:  []string{"10.0.0.0/8"},
 		Users:         map[string][]string{"owner": {"CREATEDB"}},
 		Databases:     map[string]string{"shop": "owner"},

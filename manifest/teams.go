@@ -40,7 +40,7 @@ func CheckTeamID(id string) error {
 
 // ParseTeams returns the objects of kind PostgresTeam in a file, and skips all others. Errors are as for Parse.
 func ParseTeams(name string, data []byte) ([]model.PostgresTeam, error) {
-	f := &file{name: name, wantTeams: true}
+	f := &file{name: name, wanted: "PostgresTeam"}
 	f.read(data)
 	if len(f.problems) > 0 {
 		return nil, f.sorted()
@@ -62,16 +62,7 @@ func (f *file) team(top *element) {
 		"apiVersion": r.apiVersion,
 		"kind":       func(*element) {},
 		"status":     func(*element) {},
-		"metadata": func(p *element) {
-			for _, c := range r.mapping(p) {
-				if c.name != "name" {
-					continue // the other fields matter only to Kubernetes
-				}
-				if name, ok := r.text(c); ok && r.matches(c, name, plainNames) {
-					team.Name = name
-				}
-			}
-		},
+		"metadata":   func(p *element) { team.Name = r.objectName(p) },
 		"spec": func(p *element) {
 			r.record(p, map[string]func(*element){
 				"additionalTeams":          lists(&team.AdditionalTeams, CheckTeamID),
@@ -88,6 +79,19 @@ func (f *file) team(top *element) {
 		r.invalid(r.at("metadata.name"), "PostgresTeam %s is defined twice", team.Name)
 	}
 	f.teams = append(f.teams, team)
+}
+
+// objectName reads the name from the metadata of an object. The other fields matter only to Kubernetes.
+func (r *reader) objectName(metadata *element) (found string) {
+	for _, c := range r.mapping(metadata) {
+		if c.name != "name" {
+			continue
+		}
+		if name, ok := r.text(c); ok && r.matches(c, name, plainNames) {
+			found = name
+		}
+	}
+	return found
 }
 
 // teamLists reads a mapping from team IDs to lists of names, which it sorts.

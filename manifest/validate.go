@@ -51,7 +51,8 @@ func Validate(c *model.Cluster) error {
 }
 
 func validate(c model.Cluster) error {
-	c.Status.Tuned = nil // which would hide parameters from Encode
+	c.Status.Tuned = nil     // which would hide parameters from Encode
+	c.Status.Inherited = nil // likewise
 	d, err := Normalize(&c, Options{})
 	if err != nil {
 		return err
@@ -77,8 +78,8 @@ func Normalize(c *model.Cluster, o Options) (Document, error) {
 		return Document{}, err
 	}
 
-	given := *c
-	given.Spec.Parameters = c.ExplicitParameters()
+	given := *c.WithoutInherited()
+	given.Spec.Parameters = given.ExplicitParameters()
 	given.Spec.Tags = c.Spec.DeclaredTags()
 	if path := firstLost(treeOf(&given), treeOf(&documents[0].Cluster), ""); path != "" {
 		return Document{}, model.Invalid(path, "has a value that no manifest can declare").

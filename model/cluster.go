@@ -30,6 +30,7 @@ type Cluster struct {
 type Declined struct {
 	SourceRanges bool // allowedSourceRanges is an empty list
 	VirtualIP    bool // enableMasterLoadBalancer is false
+	Class        bool // the class is NoClass
 }
 
 // DefaultKeep is how long the data of a deleted cluster is kept by default, and that of a replaced instance always.
@@ -109,6 +110,11 @@ type ClusterSpec struct {
 
 	// ExtensionWorkers begins as stopped in a clone. If a change omits it, the cluster keeps its value.
 	ExtensionWorkers ExtensionWorkers `json:"extensionWorkers,omitempty"`
+
+	// Class names the class whose values are in this spec; see Status.Inherited. If a change omits it, it stays.
+	Class string `json:"class,omitempty" level:"2"`
+	// AddedHBA has lines of pg_hba.conf that precede those of HBA, or the default ones.
+	AddedHBA []string `json:"addedHBA,omitempty" level:"2"`
 
 	// DisposableUnloggedTables lets planned work empty unlogged tables, as if there were none.
 	DisposableUnloggedTables bool `json:"disposableUnloggedTables,omitempty" level:"2"`

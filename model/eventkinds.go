@@ -222,6 +222,16 @@ var (
 		"A git source has errors.")
 	EventSyncRecovered = declareEvent("sync.recovered",
 		"A git source no longer has errors.")
+	EventWavesBegan = declareEvent("waves.began",
+		"A change has begun to roll out to many clusters.")
+	EventWaveEnded = declareEvent("waves.advanced",
+		"A wave of a rollout has ended: passed, untested or accepted.")
+	EventWavesHalted = declareEvent("waves.halted",
+		"A rollout has halted, because a changed cluster or its applications suffer. Nothing was taken back.")
+	EventWavesSteered = declareEvent("waves.steered",
+		"An operator has paused, continued or canceled a rollout.")
+	EventWavesEnded = declareEvent("waves.ended",
+		"A rollout is done, was taken back, or was replaced by a later one.")
 	EventWindowWaived = declareEvent("window.waived",
 		"An operator has let pending work begin outside the maintenance window.")
 )

@@ -55,6 +55,7 @@ const (
 	GitPending GitState = "pending" // not applied yet
 	GitSynced  GitState = "synced"
 	GitDrifted GitState = "drifted" // applied, but the installation differs from it now
+	GitWaiting GitState = "waiting" // applied to some clusters; the others get it with their wave of a rollout
 	GitFailed  GitState = "failed"
 	GitSkipped GitState = "skipped" // a file with only Kubernetes objects of other kinds
 )
@@ -83,6 +84,8 @@ type GitFile struct {
 
 	Hash    string `json:"hash,omitempty"`    // of the content
 	Applied bool   `json:"applied,omitempty"` // this content has been applied, so any difference is drift
+	// Held has the clusters that get this content with their wave of a rollout.
+	Held []string `json:"held,omitempty" level:"2"`
 }
 
 // GitOrphan is a cluster or PostgresTeam of a git source that the repository no longer declares.

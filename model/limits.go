@@ -19,6 +19,7 @@ type TeamLimits struct {
 	Ports      *int              `json:"ports,omitempty"`      // one for each cluster and pooler
 	VirtualIPs *int              `json:"virtualIPs,omitempty"` // from the pools
 	Secrets    *int              `json:"secrets,omitempty"`
+	Classes    []string          `json:"classes,omitempty"` // of which each of its clusters must have one
 	AllowList
 }
 

@@ -29,6 +29,8 @@ type Status struct {
 	Tuned    map[string]string `json:"tuned,omitempty"`
 	Rollback *Rollback         `json:"rollback,omitempty"` // non-nil from a rollback of Spec.Parameters to the next change
 
+	Inherited *Inheritance `json:"inherited,omitempty" level:"2"` // non-nil if the cluster has a class
+
 	Restore   *PendingRestore `json:"restore,omitempty"`   // non-nil while a restore in place is being prepared
 	Upgrade   *Upgrade        `json:"upgrade,omitempty"`   // changes without a new Revision until it replaces the data
 	Migration *Migration      `json:"migration,omitempty"` // changes without a new Revision until a cutover

@@ -34,12 +34,14 @@ type statistics struct {
 type transactions struct {
 	Commits   int64 `json:"commits"`
 	Rollbacks int64 `json:"rollbacks"`
-	Rows      int64 `json:"rows"` // inserted, updated or deleted
+	Rows      int64 `json:"rows"`  // inserted, updated or deleted
+	Ended     int64 `json:"ended"` // sessions, by a fatal error or by an operator
 }
 
 // transactionsSQL is an aggregate over pg_database that returns a transactions.
 const transactionsSQL = `json_build_object(
 	'commits', sum(pg_stat_get_db_xact_commit(oid)), 'rollbacks', sum(pg_stat_get_db_xact_rollback(oid)),
+	'ended', sum(pg_stat_get_db_sessions_fatal(oid) + pg_stat_get_db_sessions_killed(oid)),
 	'rows', sum(pg_stat_get_db_tuples_inserted(oid) + pg_stat_get_db_tuples_updated(oid)
 		+ pg_stat_get_db_tuples_deleted(oid)))`
 
@@ -109,6 +111,9 @@ func (s *session) queryStatistics(ctx context.Context, request queryRequest) (*s
 		current.Rollbacks = rate(rollbacks, elapsed)
 		current.newCommits = max(commits, 0)
 		current.newRollbacks = max(rollbacks, 0)
+		if ended := current.Others.Ended - previous.Others.Ended; ended >= 0 && elapsed > 0 {
+			current.EndedSessions = new(math.Round(1000*float64(ended)/elapsed.Seconds()) / 1000) // few in a minute matter
+		}
 		if current.Position != nil && previous.Position != nil {
 			if wal := rate(*current.Position-*previous.Position, elapsed); wal != nil {
 				current.WAL = new(int64(*wal))

@@ -15,6 +15,11 @@ func (s *snapshot) vitals(cluster string, disks map[uint64]pgview.FileSystem) (v
 		v.TransactionTenths = fixed(*stats.Commits+*stats.Rollbacks, 10)
 		v.TransactionSamples = 1
 	}
+	if stats.Rollbacks != nil && stats.EndedSessions != nil {
+		v.RollbackThousandths = fixed(*stats.Rollbacks, 1000)
+		v.EndedThousandths = fixed(*stats.EndedSessions, 1000)
+		v.FailureSamples = 1
+	}
 	v.Connections = load.Gauge{Used: int64(s.connections().Total), Limit: int64(s.MaxConnections)}
 
 	for _, d := range s.Directories {

@@ -1,6 +1,8 @@
 package dsn
 
 import (
+	"slices"
+
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/postgres/hba"
 )
@@ -8,8 +10,9 @@ import (
 // A Login has what decides how a role is authenticated.
 type Login struct {
 	api.Target
-	HBA    []string // the cluster's own lines of pg_hba.conf; empty for the default ones
-	Tokens bool     // the installation has an identity provider
+	HBA      []string // the cluster's own lines of pg_hba.conf; empty for the default ones
+	AddedHBA []string // which precede them
+	Tokens   bool     // the installation has an identity provider
 	// Managed means that pgctl has set the role's password, which makes it a SCRAM verifier and the role no person.
 	Managed bool
 }
@@ -17,11 +20,7 @@ type Login struct {
 // UsesSCRAM reports whether the role logs in with SCRAM over TLS from every address that is admitted. It returns false
 // if only the server can tell.
 func (l Login) UsesSCRAM() bool {
-	if len(l.HBA) == 0 {
-		return l.Managed || !l.Tokens
-	}
-
-	for _, line := range l.HBA {
+	for _, line := range slices.Concat(l.AddedHBA, l.HBA) {
 		rule, err := hba.Parse(line)
 		if err != nil {
 			return false
@@ -32,10 +31,10 @@ func (l Login) UsesSCRAM() bool {
 			return false
 		}
 		if matches == hba.Yes && rule.Address.Is("all") {
-			break
+			return true
 		}
 	}
-	return true
+	return len(l.HBA) > 0 || l.Managed || !l.Tokens
 }
 
 // allows reports whether a rule that may match leaves the role with no other method than SCRAM.

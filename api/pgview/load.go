@@ -68,6 +68,9 @@ type LoadPoint struct {
 	// Transactions is the mean number of commits and rollbacks per second and instance. Like the following values, it is
 	// absent if it was not measured.
 	Transactions *float64 `json:"transactions,omitempty"`
+	Rollbacks    *float64 `json:"rollbacks,omitempty"` // among them
+	// EndedSessions is the mean number per second that the server has ended, as after a timeout, or that were killed.
+	EndedSessions *float64 `json:"endedSessions,omitempty"`
 
 	Connections    *int64 `json:"connections,omitempty"`    // when they were closest to their limit
 	MaxConnections *int64 `json:"maxConnections,omitempty"` // that limit

@@ -150,6 +150,8 @@ type Statistics struct {
 	Commits   *float64 `json:"commits,omitempty"`   // per second, including pgctl's own checks
 	Rollbacks *float64 `json:"rollbacks,omitempty"` // per second
 	WAL       *int64   `json:"wal,omitempty"`       // written per second, or replayed on a standby
+	// EndedSessions is the number per second that the server has ended with a fatal error, or that were terminated.
+	EndedSessions *float64 `json:"endedSessions,omitempty"`
 	// ReplayLagBytes is the WAL that a standby has received but not replayed.
 	ReplayLagBytes *int64 `json:"replayLagBytes,omitempty"`
 	// XIDsLeft and MultiXactsLeft count the IDs until PostgreSQL refuses writes to prevent wraparound.

@@ -1,6 +1,6 @@
 // Package selector chooses clusters with the syntax of Kubernetes' label selectors, as in
-// "env=prod,tier in (gold,silver),version<17". Beside its labels, each cluster has the keys name, team, version and
-// health, which hide labels of those names.
+// "env=prod,tier in (gold,silver),version<17". Beside its labels, each cluster has the keys name, team, class, version
+// and health, which hide labels of those names.
 //
 // A selector guards against typos, since a check or a change that silently meets no cluster, or all, does harm.
 package selector
@@ -25,6 +25,7 @@ const listHint = "pgctl list --show-labels shows the teams and labels"
 const (
 	keyName    = "name"
 	keyTeam    = "team"
+	keyClass   = "class"
 	keyVersion = "version"
 	keyHealth  = "health"
 )
@@ -87,10 +88,16 @@ func invalid(format string, args ...any) error {
 		WithHint("write it as in env=prod,team!=shop,version<17,health in (down,degraded)")
 }
 
+// AsksHealth reports whether s has a requirement on the health.
+func (s Selector) AsksHealth() bool { return len(s.health) > 0 }
+
+// Matches reports whether c matches, whatever its health. The zero Selector matches all.
+func (s Selector) Matches(c *model.Cluster) bool { return matches(s.declared, valuesOf(c)) }
+
 // Select returns the names of the clusters that match. It calls healthOf only if s asks about the health. It fails with
 // model.CodeNotFound if no cluster has one of the labels or values, or if none would match whatever its health.
 func (s Selector) Select(all []*model.Cluster, healthOf func(names []string) map[string]api.Level) ([]string, error) {
-	known := map[string][]string{keyName: nil, keyTeam: nil, keyVersion: nil} // the values, by key
+	known := map[string][]string{keyName: nil, keyTeam: nil, keyClass: nil, keyVersion: nil} // the values, by key
 	var names []string
 	for _, c := range all {
 		values := valuesOf(c)
@@ -142,10 +149,13 @@ func checkKnown(r labels.Requirement, known map[string][]string) error {
 }
 
 func valuesOf(c *model.Cluster) labels.Set {
-	own := labels.Set{keyName: c.Name, keyTeam: c.Team, keyVersion: strconv.Itoa(c.Spec.Version)}
+	own := labels.Set{keyName: c.Name, keyTeam: c.Team, keyClass: c.Spec.Class, keyVersion: strconv.Itoa(c.Spec.Version)}
 	values := labels.Merge(c.Labels, own)
 	if c.Team == "" {
 		delete(values, keyTeam)
+	}
+	if c.Spec.Class == "" {
+		delete(values, keyClass)
 	}
 	return values
 }

@@ -31,8 +31,8 @@ func applyCommand() *command {
 			"Prints the planned changes, applies them, and waits until they are in effect. Changes that disrupt\n"+
 				"connected applications require confirmation or --yes. Applying the same manifest again changes\n"+
 				"nothing. If a restart awaits the cluster's maintenance window, the exit status is 11.\n\n"+
-				"A directory is read with its subdirectories, as by a git source. Settings and PostgresTeam resources in it\n"+
-				"are applied too, which needs an admin. Nothing is deleted.",
+				"A directory is read with its subdirectories, as by a git source. Settings, teams and classes in it are\n"+
+				"applied too, which needs an admin. A change of a class rolls out in waves. Nothing is deleted.",
 			"pgctl apply -f shop.yaml",
 			"pgctl apply -f clusters/ --dry-run"),
 		Effect:  destroys,
@@ -93,7 +93,11 @@ func (s *session) planClusters(
 			continue
 		}
 
-		result, err := s.sendManifest(client.DryRun(ctx), claim, m)
+		withClasses, err := earlier.installation.withNewClasses(m)
+		if err != nil {
+			return nil, err
+		}
+		result, err := s.sendManifest(client.DryRun(ctx), claim, withClasses)
 		mayBeSkipped := len(plans)+len(earlier.secrets.plans) > 0 || earlier.installation.found || i < len(manifests)-1
 		if model.CodeOf(err) == model.CodeNotFound && mayBeSkipped {
 			s.progressf("warning: %s; skipping it", model.Message(err))
@@ -170,7 +174,7 @@ func (s *session) applyManifests(ctx context.Context, manifests []manifest) erro
 		s.noteChange(wouldChange)
 		return nil
 	}
-	if err := s.confirmDisruption(plans); err != nil {
+	if err := s.confirmDisruption(slices.Concat(plans, membersOf(plan.installation.classPlans))); err != nil {
 		return err
 	}
 
@@ -182,7 +186,8 @@ func (s *session) applyManifests(ctx context.Context, manifests []manifest) erro
 		}
 		s.noteChange(true)
 	}
-	if err := s.applyInstallation(ctx, plan.installation); err != nil {
+	classChanges, err := s.applyInstallation(ctx, plan.installation)
+	if err != nil {
 		return err
 	}
 
@@ -204,7 +209,10 @@ func (s *session) applyManifests(ctx context.Context, manifests []manifest) erro
 	if err := s.followUp(ctx, done, index); err != nil {
 		return err
 	}
-	return s.awaitPasswords(ctx, stored.Operations...)
+	if err := s.awaitPasswords(ctx, stored.Operations...); err != nil {
+		return err
+	}
+	return s.followClassChanges(ctx, classChanges)
 }
 
 // followUp carries out --now and --wait for the plans that were applied up to the given store index.
@@ -272,12 +280,33 @@ func hasDrift(plans []api.ClusterPlan) bool {
 	return slices.ContainsFunc(plans, func(p api.ClusterPlan) bool { return len(p.Drift) > 0 })
 }
 
-func printPlans(w io.Writer, plans []api.ClusterPlan) {
-	words := map[api.Action]string{
-		api.ActionCreate: "will be created", api.ActionChange: "will be changed", api.ActionNone: "is up to date",
+var planWords = map[api.Action]string{
+	api.ActionCreate: "will be created", api.ActionChange: "will be changed", api.ActionNone: "is up to date",
+}
+
+func printFieldChanges(w io.Writer, action api.Action, changes []api.Change) {
+	for _, c := range changes {
+		switch {
+		case c.From == "":
+			fmt.Fprintf(w, "  + %s: %s", c.Path, c.To)
+		case c.To == "":
+			fmt.Fprintf(w, "  - %s: %s", c.Path, c.From)
+		default:
+			fmt.Fprintf(w, "  ~ %s: %s -> %s", c.Path, c.From, c.To)
+		}
+		if action == api.ActionChange && c.Effect != api.EffectNone {
+			fmt.Fprintf(w, "  (%s)", c.Effect)
+		}
+		if c.Reason != "" {
+			fmt.Fprintf(w, "  # %s", c.Reason)
+		}
+		fmt.Fprintln(w)
 	}
+}
+
+func printPlans(w io.Writer, plans []api.ClusterPlan) {
 	for _, p := range plans {
-		summary := words[p.Action]
+		summary := planWords[p.Action]
 		if p.Action == api.ActionNone && len(p.Drift) > 0 {
 			summary = "has this spec, but its instances differ from it"
 		}
@@ -286,24 +315,7 @@ func printPlans(w io.Writer, plans []api.ClusterPlan) {
 			fmt.Fprintf(w, "  ! %s\n", text)
 		}
 
-		for _, c := range p.Changes {
-			switch {
-			case c.From == "":
-				fmt.Fprintf(w, "  + %s: %s", c.Path, c.To)
-			case c.To == "":
-				fmt.Fprintf(w, "  - %s: %s", c.Path, c.From)
-			default:
-				fmt.Fprintf(w, "  ~ %s: %s -> %s", c.Path, c.From, c.To)
-			}
-			if p.Action == api.ActionChange && c.Effect != api.EffectNone {
-				fmt.Fprintf(w, "  (%s)", c.Effect)
-			}
-			if c.Reason != "" {
-				fmt.Fprintf(w, "  # %s", c.Reason)
-			}
-			fmt.Fprintln(w)
-		}
-
+		printFieldChanges(w, p.Action, p.Changes)
 		if p.Wait != nil {
 			fmt.Fprintf(w, "  note: planned work %s; use --now to override\n", p.Wait.Message)
 		}

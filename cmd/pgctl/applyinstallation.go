@@ -7,22 +7,31 @@ import (
 	"slices"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/client"
 	manifests "github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/features/gitsync"
 )
 
-// installationFiles are those in the input of apply or diff whose settings or PostgresTeam resources differ from the
-// stored ones.
+// installationFiles are those in the input of apply or diff whose settings, PostgresTeam resources or classes
+// differ from the stored ones.
 type installationFiles struct {
-	settings, teams []manifest
-	found           bool // the input has such files, even if they do not differ
+	settings, teams, classes []manifest
+	classPlans               []api.ClassPlan
+	newClasses               []model.Class
+	found                    bool // the input has such files, even if they do not differ
 }
 
-func (f installationFiles) hasChanges() bool { return len(f.settings)+len(f.teams) > 0 }
+func (f installationFiles) hasChanges() bool { return len(f.settings)+len(f.teams)+len(f.classes) > 0 }
 
-// planInstallation plans and prints the settings and teams in files, and marks the files that have no cluster as
-// skipped.
+// withNewClasses returns m as a dry run needs it.
+func (f installationFiles) withNewClasses(m manifest) (_ manifest, err error) {
+	m.text, err = manifests.WithClasses(m.text, f.newClasses)
+	return m, err
+}
+
+// planInstallation plans and prints the settings, teams and classes in files, and marks the files that have no
+// cluster as skipped.
 func (s *session) planInstallation(ctx context.Context, files []manifest) (out installationFiles, _ error) {
 	var w io.Writer = s.App.ErrWriter
 	if s.format == "table" {
@@ -41,11 +50,15 @@ func (s *session) planInstallation(ctx context.Context, files []manifest) (out i
 			err = s.planSettings(ctx, w, m, &out)
 		case slices.Contains(kinds, gitsync.KindTeam):
 			err = s.planTeams(ctx, w, m, &out)
-		default:
+		case !slices.Contains(kinds, manifests.KindClass):
 			continue
 		}
+		if err == nil && slices.Contains(kinds, manifests.KindClass) {
+			err = s.planClasses(ctx, w, m, &out)
+		}
 		if model.CodeOf(err) == model.CodeUnauthorized {
-			return out, model.Errorf(model.CodeUnauthorized, "%s has settings or teams: %s", m.name, model.Message(err)).
+			return out, model.Errorf(model.CodeUnauthorized, "%s has settings, teams or classes: %s", m.name,
+				model.Message(err)).
 				WithHint("use an admin's token, leave the file out, or check a git source with pgctl diff --source")
 		} else if err != nil {
 			return out, withFileName(m.name, err)
@@ -93,19 +106,54 @@ func (s *session) planTeams(ctx context.Context, w io.Writer, m manifest, out *i
 	return nil
 }
 
-// applyInstallation stores the settings and teams. That precedes the clusters, for which settings provide defaults.
-func (s *session) applyInstallation(ctx context.Context, f installationFiles) error {
+func (s *session) planClasses(ctx context.Context, w io.Writer, m manifest, out *installationFiles) error {
+	classes, err := manifests.ParseClasses(m.name, m.text)
+	if err != nil {
+		return err
+	}
+	plan, err := s.api.ApplyClasses(client.DryRun(ctx), m.text)
+	if err != nil {
+		return err
+	}
+
+	s.slowNotice.Stop()
+	printClassPlans(w, plan.Classes)
+	for n, p := range plan.Classes {
+		if slices.ContainsFunc(out.classPlans, func(other api.ClassPlan) bool { return other.Name == p.Name }) {
+			return usageError("class %s is defined in another file too", p.Name)
+		}
+		out.classPlans = append(out.classPlans, p)
+		if p.Action == api.ActionCreate {
+			out.newClasses = append(out.newClasses, classes[n])
+		}
+	}
+	if slices.ContainsFunc(plan.Classes, func(p api.ClassPlan) bool { return p.Action != api.ActionNone }) {
+		out.classes = append(out.classes, m)
+	}
+	return nil
+}
+
+// applyInstallation stores the settings, teams and classes, which precedes the clusters that depend on them.
+func (s *session) applyInstallation(ctx context.Context, f installationFiles) (done []api.ClassPlan, _ error) {
 	for _, m := range f.settings {
 		if _, err := s.api.ApplySettings(ctx, m.text, false); err != nil {
-			return withFileName(m.name, err)
+			return nil, withFileName(m.name, err)
 		}
 		s.noteChange(true)
 	}
 	for _, m := range f.teams {
 		if _, err := s.api.ApplyPostgresTeams(ctx, api.PostgresTeamsRequest{Manifest: string(m.text)}); err != nil {
-			return withFileName(m.name, err)
+			return nil, withFileName(m.name, err)
 		}
 		s.noteChange(true)
 	}
-	return nil
+	for _, m := range f.classes {
+		out, err := s.api.ApplyClasses(ctx, m.text)
+		if err != nil {
+			return nil, withFileName(m.name, err)
+		}
+		s.noteChange(true)
+		done = append(done, out.Classes...)
+	}
+	return done, nil
 }

@@ -117,7 +117,7 @@ func TestGuessesLeadToTheCommand(t *testing.T) {
 		"manifest validate":         "validate -f shop.yaml",
 		"migration cutover":         "cutover shop",
 		"migration import":          "import shop",
-		"operation list":            "operations, rollout list",
+		"operation list":            "operations",
 		"operation wait":            "operations wait 1",
 		"role password":             "password shop app",
 		"show":                      "describe shop, topology, show-config",

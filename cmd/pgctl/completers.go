@@ -39,6 +39,7 @@ type completer struct {
 var completers = map[string]completer{
 	"BACKUP":    {remote: nameQuery.backups},
 	"CHANGE":    {}, // finding changes reads the WAL archive, which is too much for a key press
+	"CLASS":     {remote: nameQuery.classes},
 	"CLUSTER":   {remote: nameQuery.clusters},
 	"CONTEXT":   {local: completeContexts},
 	"DATABASE":  {remote: nameQuery.databases},
@@ -51,6 +52,7 @@ var completers = map[string]completer{
 	"OPERATION": {remote: nameQuery.operations},
 	"POOL":      {remote: nameQuery.pools},
 	"ROLE":      {remote: nameQuery.roles},
+	"ROLLOUT":   {remote: nameQuery.rollouts},
 	"SECRET":    {remote: nameQuery.secrets},
 	"SETTING":   {local: completeSettings},
 	"SLOT":      {remote: nameQuery.slots},
@@ -63,12 +65,14 @@ var completers = map[string]completer{
 // nameReader is all that completion may ask of a daemon: cheap reads that return no password, key or token.
 type nameReader interface {
 	Backups(context.Context, string, client.ReadOptions) (api.Backups, error)
+	Classes(context.Context) (api.Classes, error)
 	Clusters(context.Context, client.ReadOptions) (api.Clusters, error)
 	GitSources(context.Context) (api.GitSources, error)
 	Hosts(context.Context, client.ReadOptions) (api.Hosts, error)
 	Leftovers(context.Context, string) (api.Leftovers, error)
 	Operations(context.Context, string, client.ReadOptions) (api.Operations, error)
 	Resolve(context.Context, string) (client.Subject, error)
+	Rollouts(context.Context) (api.Rollouts, error)
 	Secrets(context.Context, model.Owner) (api.Secrets, error)
 	Status(context.Context, string, client.ReadOptions) (api.StatusResponse, error)
 	Teams(context.Context) (api.Teams, error)
@@ -310,6 +314,16 @@ func (q nameQuery) tokens(ctx context.Context) ([]string, error) {
 func (q nameQuery) sources(ctx context.Context) ([]string, error) {
 	out, err := q.daemon.GitSources(ctx)
 	return pluck(out.Sources, func(source model.GitSync) string { return source.Config.Name }), err
+}
+
+func (q nameQuery) classes(ctx context.Context) ([]string, error) {
+	out, err := q.daemon.Classes(ctx)
+	return pluck(out.Classes, func(class api.ClassDetail) string { return class.Name }), err
+}
+
+func (q nameQuery) rollouts(ctx context.Context) ([]string, error) {
+	out, err := q.daemon.Rollouts(ctx)
+	return pluck(out.Rollouts, func(r model.FleetRollout) string { return r.Name }), err
 }
 
 func (q nameQuery) pools(ctx context.Context) ([]string, error) {

@@ -27,8 +27,8 @@ func exportCommand() *command {
 		Name: "export", Usage: "write the manifests of all clusters",
 		Description: withExamples(
 			"Prints one YAML document per cluster. With --dir, writes DIR/clusters/NAME.yaml instead, and\n"+
-				"unless clusters are selected also DIR/teams/NAME.yaml and DIR/settings.yaml. Secrets and deleted\n"+
-				"clusters are not exported.",
+				"unless clusters are selected also DIR/classes/NAME.yaml, DIR/teams/NAME.yaml and\n"+
+				"DIR/settings.yaml. Secrets and deleted clusters are not exported.",
 			"pgctl manifest export > clusters.yaml",
 			"pgctl manifest export --dir databases"),
 		Flags: []cli.Flag{
@@ -113,8 +113,19 @@ func exportClusters(ctx context.Context, s *session) (files []manifest, err erro
 	return files, nil
 }
 
-// exportInstallation returns the PostgresTeam resources and the settings.
+// exportInstallation returns the classes, the PostgresTeam resources and the settings.
 func exportInstallation(ctx context.Context, s *session) (files []manifest, err error) {
+	classes, err := s.api.Classes(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, c := range classes.Classes {
+		if manifests.IsRedacted(&model.Cluster{Spec: c.Spec.Values()}) {
+			return nil, model.Errorf(model.CodeUnauthorized, "class %s has values that only admins see", c.Name)
+		}
+		files = append(files, manifest{name: "classes/" + c.Name + ".yaml", text: []byte(c.Manifest)})
+	}
+
 	teams, err := s.api.Teams(ctx)
 	if err != nil {
 		return nil, err

@@ -192,6 +192,9 @@ func (s *session) printGitSource(source api.GitSource) error {
 		return model.Errorf(model.CodeInternal, "git source %s has errors", source.Config.Name)
 	case source.Status.State == model.GitDrifted:
 		return exitError(exitDifferent)
+	case source.Status.State == model.GitWaiting:
+		return model.Pendingf("the commit rolls out in waves").
+			WithHint("follow it with pgctl rollout wait %s", source.Config.Name)
 	}
 	return nil
 }

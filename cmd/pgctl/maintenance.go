@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -60,25 +61,34 @@ func (s *session) maintenance(cluster, effect string, request api.MaintenanceReq
 
 func restartCommand() *command {
 	return clientCommand(&command{
-		Name: "restart", ArgsUsage: "CLUSTER|INSTANCE", Usage: "restart instances one at a time, standbys first",
+		Name: "restart", ArgsUsage: "[CLUSTER|INSTANCE]", Usage: "restart instances one at a time, standbys first",
 		Description: withExamples(
 			"Without --rolling the primary restarts in place, which interrupts writes for a few seconds.\n"+
 				"Restarts wait while the cluster is unhealthy or paused, and for its maintenance window unless\n"+
-				"--now or --at is given. If a name could mean either, write cluster/shop-1 or instance/shop-1.",
+				"--now or --at is given. If a name could mean either, write cluster/shop-1 or instance/shop-1.\n\n"+
+				"With --selector or --team, those clusters get rolling restarts, in the waves of a rollout.",
 			"pgctl restart shop --rolling",
 			"pgctl restart shop-1",
+			"pgctl restart -l class=gold",
 			"pgctl restart shop --pending --at 03:00"),
 		Effect:  disrupts,
 		Timeout: time.Hour, // each instance writes a checkpoint, and may have WAL to replay
 		Flags: append([]cli.Flag{
 			&cli.BoolFlag{Name: "rolling", Usage: "switch over before restarting the primary"},
 			&cli.BoolFlag{Name: "pending", Usage: "restart only instances with settings pending a restart"},
-		}, scheduleFlags()...),
-		Prints: []any{api.ChangeResult{}},
+		}, slices.Concat(scheduleFlags(), selectorFlags())...),
+		Prints: []any{api.ChangeResult{}, api.RolloutResult{}},
 	}, restart)
 }
 
 func restart(ctx context.Context, s *session, args []string) error {
+	switch {
+	case (len(args) == 0) == (s.selector() == ""):
+		return usageError("give either CLUSTER or INSTANCE, or --selector and --team")
+	case len(args) == 0:
+		return s.restartSelected(ctx)
+	}
+
 	subject, err := s.api.Resolve(ctx, args[0])
 	if err != nil {
 		return err

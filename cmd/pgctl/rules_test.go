@@ -60,7 +60,7 @@ func checkGroups(t *testing.T, commands []*command) {
 		if c.Run != nil || c.Action != nil || c.ArgsUsage != "" {
 			t.Errorf("group %s does something without a verb", c.Name)
 		}
-		if strings.HasSuffix(c.Name, "s") && !slices.Contains([]string{"access", "dns"}, c.Name) {
+		if strings.HasSuffix(c.Name, "s") && !slices.Contains([]string{"access", "class", "dns"}, c.Name) {
 			t.Errorf("group %s is not a singular noun", c.Name)
 		}
 		checkGroups(t, c.Subcommands)
@@ -235,6 +235,7 @@ var immediate = []string{
 	"system raft restore", "system rollback", "system setting apply", "system setting set", "system upgrade",
 	"system vip add", "system vip remove", "system webhook delete", "system webhook set", "system webhook test",
 	"access certificate renew", "host approve", "system raft dismiss", "up", "upgrade minor",
+	"class delete", "rollout cancel", "rollout pause",
 }
 
 func checkWaiting(t *testing.T, l leaf) {

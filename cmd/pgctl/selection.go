@@ -18,7 +18,8 @@ func selectorFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.StringSliceFlag{
 			Name: "selector", Aliases: []string{"l"}, KeepSpace: true, // a blank one must not pass for none
-			Usage: "only the clusters whose labels, name, team, version and health match `SELECTOR`, as in env=prod,version<17",
+			Usage: "only the clusters whose labels, name, team, class, version and health match `SELECTOR`, " +
+				"as in env=prod,version<17",
 		},
 		teamFlag("only the clusters of `TEAM`"),
 	}

@@ -87,6 +87,9 @@ func printDetail(w io.Writer, d api.ClusterDetail) {
 	if c.Team != "" {
 		rowf(w, "team\t%s\n", c.Team)
 	}
+	if c.Spec.Class != "" {
+		rowf(w, "class\t%s\n", c.Spec.Class)
+	}
 	if c.Source != model.Manual {
 		rowf(w, "source\t%s\n", c.Source)
 	}
@@ -117,6 +120,7 @@ func printDetail(w io.Writer, d api.ClusterDetail) {
 		}
 	}
 
+	printOrigins(w, &c)
 	if len(d.Instances) == 0 {
 		return
 	}

@@ -36,7 +36,6 @@ var synonyms = map[string][]string{
 	"promote":     {"switchover", "failover"},
 	"remove":      {"delete", "drop", "revoke", "forget"},
 	"rm":          {"delete", "remove", "drop"},
-	"rollout":     {"operation"},
 	"server":      {"raft"},
 	"session":     {"client"},
 	"show":        {"get", "status"},

@@ -61,7 +61,8 @@ func minorUpgradeCommand() *command {
 				"maintenance window; if one has to wait for that, the exit status is 11.\n\n"+
 				"With --reboot, each host whose packages of any kind have changed since it booted is rebooted first, as\n"+
 				"by pgctl host reboot. After an interruption, the same command continues.\n\n"+
-				"With --selector or --team, all hosts get the packages, but only those clusters restart.",
+				"With --selector or --team, all hosts get the packages, but only those clusters restart.\n"+
+				"If the setting rollout.waves declares waves, a rollout restarts them, and the exit status is 11.",
 			"pgctl upgrade minor --dry-run",
 			"pgctl upgrade minor -l env=dev",
 			"pgctl upgrade minor --reboot",

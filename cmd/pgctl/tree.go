@@ -6,14 +6,15 @@ import "slices"
 func commands() []*command {
 	return slices.Concat(
 		category("Create and change clusters",
-			applyCommand(), diffCommand(), deleteCommand(), clusterGroup(), manifestGroup()),
+			applyCommand(), diffCommand(), deleteCommand(), clusterGroup(), classGroup(), manifestGroup()),
 		category("Inspect clusters",
 			listCommand(), showCommand(), statusCommand(), explainCommand(), historyCommand(), eventsCommand(),
 			topCommand(), logsCommand(), uiCommand()),
 		category("Connect applications",
 			psqlCommand(), dsnCommand(), roleGroup(), databaseGroup(), clientGroup()),
 		category("Switch over and maintain clusters",
-			switchoverCommand(), failoverCommand(), restartCommand(), instanceGroup(), upgradeGroup(), operationGroup()),
+			switchoverCommand(), failoverCommand(), restartCommand(), instanceGroup(), upgradeGroup(), operationGroup(),
+			rolloutGroup()),
 		category("Back up and restore",
 			backupGroup(), undoCommand(), cloneCommand(), restoreCommand()),
 		category("Bring existing databases in",

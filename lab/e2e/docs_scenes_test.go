@@ -15,6 +15,7 @@ import (
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/internal/testport"
 	"github.com/pgctl/pgctl/lab/harness"
+	"github.com/pgctl/pgctl/model"
 )
 
 // scenes are the situations that a page can ask for, because a shell command could not set them up or clean up after
@@ -26,6 +27,9 @@ var scenes = map[string]func(pageRun){
 	"PostgreSQL 18": pageRun.offerUpgrade,
 	"source":        pageRun.startSource,
 	"BIND":          pageRun.startBIND,
+
+	"pausing application": pageRun.useScratch,
+	"halted rollout":      func(r pageRun) { waitForRollout(r.T, "bronze", 6*time.Minute, inPhase(model.FleetHalted)) },
 }
 
 func (r pageRun) setScene(name string) {
@@ -41,6 +45,12 @@ func (r pageRun) nameRepositories() {
 	requireAgeAndZstd(r.T)
 	r.aliases["/mnt/backups/pgctl"] = filepath.Join(testbed.dir, "backups")
 	r.aliases["/mnt/offsite/pgctl"] = archiveDir(r.T)
+}
+
+// useScratch returns once the history of that cluster has a whole minute of an application.
+func (r pageRun) useScratch() {
+	startPausingApplication(r.T, strings.Replace(dsn(r, "scratch"), "/app?", "/notes?", 1))
+	time.Sleep(time.Until(time.Now().Truncate(time.Minute).Add(2 * time.Minute)))
 }
 
 // loseInstallation destroys all hosts once shop is in a snapshot with the page's snapshot.key, and starts empty ones.

@@ -58,6 +58,7 @@ func TestTotalLoss(t *testing.T) {
 	}
 	waitForResult(t, dsn(t, "ledger"), countNumbers, "200 up to 200")
 	waitForResult(t, dsn(t, "loaded"), countNumbers, "100 up to 100")
+	waitForResult(t, dsn(t, "loaded"), "show lock_timeout", "7s")
 	wantOutput(t, mustRun(t, "backup", "list", "ledger"), backups[0].ID, backups[1].ID)
 	wantOutput(t, mustRun(t, "clone", "ledger", "old", "--to-time", earlier, "--dry-run"), backups[0].ID)
 	s.waitIdle("ledger", 1)
@@ -232,10 +233,11 @@ func createLostClusters(t *testing.T, repository, teamKey string) {
 		t.Errorf("logical backups without a repository:\n%s", out)
 	}
 	apply(t, strings.Join([]string{
+		goldClass("lock_timeout: 7s"),
 		manifest("bare", 0, none), // takes the lowest port
 		manifest("ledger", 2, logical, "logicalBackupSchedule: "+distantSchedule,
 			"pgctl: {backup: {encryptionSecret: team-key, repository: "+repository+", schedule: "+distantSchedule+"}}"),
-		manifest("loaded", 1, "pgctl: {backup: {schedule: "+distantSchedule+"}}"),
+		manifest("loaded", 1, "pgctl: {class: gold, backup: {schedule: "+distantSchedule+"}}"),
 	}, "---\n"))
 }
 

@@ -65,7 +65,7 @@ func Requirements(spec model.ClusterSpec) []Requirement {
 		}
 	}
 
-	if slices.ContainsFunc(spec.HBA, usesPAM) {
+	if slices.ContainsFunc(spec.UserHBA(), usesPAM) {
 		all = append(all, Requirement{Support, "PAM", "spec.patroni.pg_hba"})
 	}
 	return all

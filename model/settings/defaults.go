@@ -12,3 +12,6 @@ const (
 	DefaultMemory         = "defaults.memory"
 	DefaultVerifySchedule = "defaults.verify_schedule"
 )
+
+// RolloutWaves is the name of the setting that declares the waves, for which the CLI looks.
+const RolloutWaves = "rollout.waves"

@@ -159,8 +159,8 @@ func decodeHead(r history.Record) (p Period, ok bool) {
 
 	s := r.Summary
 	p = Period{Start: s[sumStart], Primary: s[sumPrimary] == 1, Seconds: s[sumSeconds], Cores: int(s[sumCores])}
-	if fields := p.Vitals.fields(); len(s) >= sumVitals+len(fields) {
-		for n, field := range fields {
+	for n, field := range p.Vitals.fields() {
+		if sumVitals+n < len(s) {
 			*field = s[sumVitals+n]
 		}
 	}

@@ -2,8 +2,8 @@ package load
 
 import "github.com/pgctl/pgctl/api/pgview"
 
-// Vitals are the transactions, connections, disk use and lag of one sample or of many. In the zero value, all are
-// unknown.
+// Vitals are the transactions, failures, connections, disk use and lag of one sample or of many. In the zero value,
+// all are unknown.
 type Vitals struct {
 	// TransactionTenths is the sum of the rates of TransactionSamples samples, in tenths per second.
 	TransactionTenths  int64 `json:"t,omitempty"`
@@ -14,6 +14,11 @@ type Vitals struct {
 
 	LagBytes   int64 `json:"l,omitempty"` // the highest of LagSamples samples
 	LagSamples int64 `json:"ls,omitempty"`
+
+	// These are sums of the rates of FailureSamples samples, in thousandths per second.
+	RollbackThousandths int64 `json:"r,omitempty"`
+	EndedThousandths    int64 `json:"e,omitempty"` // sessions that the server has ended
+	FailureSamples      int64 `json:"fs,omitempty"`
 }
 
 // A Gauge is the use of something that has a limit. It is unknown if Limit is 0.
@@ -38,13 +43,17 @@ func (v *Vitals) Add(other Vitals) {
 	v.Disk = v.Disk.Fuller(other.Disk)
 	v.LagBytes = max(v.LagBytes, other.LagBytes)
 	v.LagSamples += other.LagSamples
+	v.RollbackThousandths += other.RollbackThousandths
+	v.EndedThousandths += other.EndedThousandths
+	v.FailureSamples += other.FailureSamples
 }
 
-// fields returns the numbers in the order in which a record has them.
+// fields returns the numbers in the order in which a record has them. An older one lacks the last.
 func (v *Vitals) fields() []*int64 {
 	return []*int64{
 		&v.TransactionTenths, &v.TransactionSamples, &v.Connections.Used, &v.Connections.Limit,
 		&v.Disk.Used, &v.Disk.Limit, &v.LagBytes, &v.LagSamples,
+		&v.RollbackThousandths, &v.EndedThousandths, &v.FailureSamples,
 	}
 }
 
@@ -52,6 +61,10 @@ func (v *Vitals) fields() []*int64 {
 func (v *Vitals) describe(p *pgview.LoadPoint) {
 	if v.TransactionSamples > 0 {
 		p.Transactions = new(mean(v.TransactionTenths, 10*v.TransactionSamples))
+	}
+	if v.FailureSamples > 0 { // not rounded like the others, since a few in a minute matter
+		p.Rollbacks = new(float64(v.RollbackThousandths/v.FailureSamples) / 1000)
+		p.EndedSessions = new(float64(v.EndedThousandths/v.FailureSamples) / 1000)
 	}
 	if v.Connections.Limit > 0 {
 		p.Connections = new(v.Connections.Used)

@@ -8,6 +8,7 @@ import (
 	"crypto/x509"
 	"fmt"
 	"log/slog"
+	"net/http"
 	"slices"
 	"sync"
 	"testing"
@@ -171,6 +172,12 @@ func (b *Backend) Options() server.Options {
 	return options
 }
 
+// LazyAPI returns a server with Options, which is built on its first request. Features can therefore be its clients.
+func (b *Backend) LazyAPI() http.Handler {
+	handler := sync.OnceValue(func() http.Handler { return server.New(b.Options()) })
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { handler().ServeHTTP(w, r) })
+}
+
 // Features returns all features of this daemon, joined. None of their controllers runs.
 func (b *Backend) Features() feature.Feature { return b.Deps().Features }
 
@@ -196,6 +203,7 @@ func (b *Backend) Deps() backend.Deps {
 	}
 	all := features.All(env, features.Daemon{
 		Raft:         b.Store,
+		API:          b.LazyAPI(),
 		Installation: "test",
 		Offline:      true,
 		SecretKeys:   &identity.SecretKeys{Config: daemon, Store: b.Store, Peers: peers},

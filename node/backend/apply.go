@@ -12,6 +12,7 @@ import (
 	"github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/settings"
+	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/node/service"
@@ -37,7 +38,7 @@ func (h *handlers) apply(w http.ResponseWriter, r *http.Request) error {
 	}
 	defer release()
 
-	documents, err := h.readDocuments(r)
+	documents, classes, err := h.readDocuments(r, dryRun)
 	if err != nil {
 		return err
 	}
@@ -49,7 +50,7 @@ func (h *handlers) apply(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 
-	desired, plans, err := h.planDocuments(r.Context(), view, documents, claim, dryRun)
+	desired, plans, err := h.planDocuments(feature.WithUnstored(r.Context(), classes), view, documents, claim, dryRun)
 	if err != nil {
 		return err
 	}

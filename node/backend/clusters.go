@@ -19,6 +19,7 @@ func (h *handlers) listClusters(w http.ResponseWriter, _ *http.Request, view ser
 		summary := api.ClusterSummary{
 			Name:      c.Name,
 			Team:      c.Team,
+			Class:     c.Spec.Class,
 			Labels:    c.Labels,
 			Version:   c.Spec.Version,
 			Instances: c.Spec.Instances,

@@ -61,10 +61,11 @@ func (h *handlers) getDSN(w http.ResponseWriter, r *http.Request) error {
 func loginOf(state *fsm.State, c *model.Cluster, target api.Target) dsn.Login {
 	_, stored := state.Secret(model.BaseName(c.Name), target.User)
 	return dsn.Login{
-		Target:  target,
-		HBA:     c.Spec.HBA,
-		Tokens:  pamoauth.ConfigFrom(state.SettingValue).Enabled(),
-		Managed: stored && (!c.Spec.Standby.Enabled() || state.HasSourcePassword(c, target.User)),
+		Target:   target,
+		HBA:      c.Spec.HBA,
+		AddedHBA: c.Spec.AddedHBA,
+		Tokens:   pamoauth.ConfigFrom(state.SettingValue).Enabled(),
+		Managed:  stored && (!c.Spec.Standby.Enabled() || state.HasSourcePassword(c, target.User)),
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -16,21 +17,32 @@ import (
 // parseTimeout limits the parameter validation for one manifest file.
 const parseTimeout = 10 * time.Second
 
-// readDocuments parses the manifest in the body of r.
-func (h *handlers) readDocuments(r *http.Request) ([]manifest.Document, error) {
+// readDocuments parses the manifest in the body of r. It returns the classes in that only for a dry run.
+func (h *handlers) readDocuments(r *http.Request, dryRun bool) ([]manifest.Document, []model.Class, error) {
 	body, err := server.ReadBody(r)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 
-	documents, err := manifest.Parse(fileName(r.URL.Query().Get("file")), body, h.parseOptions(r.Context()))
+	name := fileName(r.URL.Query().Get("file"))
+	options := h.parseOptions(r.Context())
+	options.ExpectClasses = dryRun
+	documents, err := manifest.Parse(name, body, options)
 	if err != nil {
-		return nil, asModelError(model.CodeInvalid, err)
+		return nil, nil, asModelError(model.CodeInvalid, err)
 	}
 	if len(documents) == 0 {
-		return nil, model.Errorf(model.CodeInvalid, "the manifest contains no clusters")
+		return nil, nil, model.Errorf(model.CodeInvalid, "the manifest contains no clusters")
 	}
-	return documents, nil
+	if !dryRun || !slices.Contains(manifest.Kinds(body), manifest.KindClass) {
+		return documents, nil, nil
+	}
+
+	classes, err := manifest.ParseClasses(name, body)
+	if err != nil {
+		return nil, nil, asModelError(model.CodeInvalid, err)
+	}
+	return documents, classes, nil
 }
 
 // parseOptions has PostgreSQL check the parameters, for at most parseTimeout in all.

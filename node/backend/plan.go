@@ -63,8 +63,12 @@ func (h *handlers) plan(
 		Context:    ctx,
 		Secrets:    secrets.ReadFrom(h.Store, view.State),
 		Confirmed:  server.Confirmed(ctx, desired.Name),
-		Manual:     claim.Source == model.Manual,
+		Manual:     claim.Source == model.Manual && !feature.IsUnattended(ctx),
 		LiveStatus: h.Live.Instances,
+		Validate: func(c *model.Cluster) error {
+			_, err := manifest.Normalize(c, h.parseOptions(ctx))
+			return err
+		},
 	}
 	if l, ok := view.State.Leadership(desired.Name); ok && exists {
 		instances := slices.Collect(view.State.Instances(desired.Name))

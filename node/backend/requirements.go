@@ -37,6 +37,7 @@ func checkHosts(state *fsm.State, current, wanted *model.Cluster) (refused []*mo
 		undemanding.Spec.InitDB = nil
 		undemanding.Spec.Parameters = nil
 		undemanding.Spec.HBA = nil
+		undemanding.Spec.AddedHBA = nil
 		undemanding.Spec.PreparedDatabases = nil
 		undemanding.Spec.DatabaseOptions = nil
 		undemanding.Spec.RoleOptions = nil

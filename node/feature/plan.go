@@ -27,11 +27,40 @@ type Plan struct {
 	Manual     bool             // the request is a person's, and not a round of git or Kubernetes
 	WALAtRisk  string           // see api.WALAtRisk
 	LiveStatus func(cluster string) []api.LiveStatus
+	// Validate fails like manifest.Normalize, with the checks of parameters that a parsed manifest has passed.
+	Validate func(*model.Cluster) error
 
 	Changes   []manifest.Change
 	Warnings  []string
 	Lockouts  []string           // see api.ClusterPlan
 	Recreates []model.LostObject // see api.ClusterPlan
+}
+
+type unattendedKey struct{}
+
+// Unattended returns a context for requests within the daemon whose plans are not Manual. No client can set that.
+func Unattended(ctx context.Context) context.Context {
+	return context.WithValue(ctx, unattendedKey{}, true)
+}
+
+// IsUnattended reports whether ctx stems from Unattended.
+func IsUnattended(ctx context.Context) bool { return ctx.Value(unattendedKey{}) != nil }
+
+type unstoredKey struct{}
+
+// WithUnstored returns a context for a dry run that takes classes to exist.
+func WithUnstored(ctx context.Context, classes []model.Class) context.Context {
+	return context.WithValue(ctx, unstoredKey{}, classes)
+}
+
+// Class looks up a class in State, or else among those of WithUnstored.
+func (p *Plan) Class(name string) (model.Class, bool) {
+	stored, exists := p.State.Class(name)
+	unstored, _ := p.Context.Value(unstoredKey{}).([]model.Class)
+	if at := slices.IndexFunc(unstored, func(c model.Class) bool { return c.Name == name }); at >= 0 && !exists {
+		return unstored[at], true
+	}
+	return stored, exists
 }
 
 // NewPasswords returns the roles of Wanted for which the store has no password yet. One that exists loses its own.

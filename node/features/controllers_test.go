@@ -37,6 +37,7 @@ var packageTests = map[string]string{
 	"restore-in-place":      "features TestRestoreDoesNotStopAPrimaryThatCannotArchive",
 	"retire-instances":      "features/healing TestReplacedDataExpires",
 	"scrub-schedule":        "features TestFleetInVirtualTime",
+	"waves":                 "features TestHarmfulChangeHaltsInTheFirstWave",
 	"snapshots":             "features TestFailingSnapshotsAreReportedOnceAndBackOff",
 	"teams-api":             "features/teams TestPoll",
 	"thin-clones":           "features/clones TestThinCloneGivesWayEvenInARevertedStore",

@@ -19,6 +19,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/node/features/capacity"
 	"github.com/pgctl/pgctl/node/features/changes"
+	"github.com/pgctl/pgctl/node/features/classes"
 	"github.com/pgctl/pgctl/node/features/clients"
 	"github.com/pgctl/pgctl/node/features/clones"
 	"github.com/pgctl/pgctl/node/features/defaults"
@@ -59,6 +60,7 @@ import (
 	"github.com/pgctl/pgctl/node/features/unlogged"
 	"github.com/pgctl/pgctl/node/features/upgrades"
 	"github.com/pgctl/pgctl/node/features/volumes"
+	"github.com/pgctl/pgctl/node/features/waves"
 	"github.com/pgctl/pgctl/node/features/webhooks"
 	"github.com/pgctl/pgctl/node/features/whatif"
 	"github.com/pgctl/pgctl/node/ha"
@@ -101,6 +103,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 		Host: env.Config.Name, Store: d.Raft, Members: d.Raft.Servers, Peers: env.Peers, Node: env.Node,
 		HostStatus: env.HostStatus, LiveStatus: env.LiveStatus, Features: &all,
 	}
+	classChanges := classes.NewService(env, d.API)
 	storage := volumes.NewManager(env)
 	recounts := autovacuum.NewManager(env)
 	knownClients := clients.NewRegistry(env)
@@ -130,6 +133,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 
 		// These take part in plans, in this order.
 		adoption.New(env, d.API, reporter.ClusterStatus),
+		classes.New(classChanges), // its values precede the defaults
 		defaults.New(),
 		teams.New(env), // refuses what a team may not name, before another planner looks at it
 		ports.New(env),
@@ -179,6 +183,9 @@ func All(env feature.Env, d Daemon) feature.Feature {
 		unlogged.New(env),
 		vip.New(env, d.GossipKeys),
 		volumes.New(storage),
+		waves.New(env, d.API, reporter.ClusterStatus, map[model.FleetWork]waves.Change{
+			model.FleetClass: classChanges.Change(), model.FleetCommit: gitsync.Change(),
+		}),
 		webhooks.New(env),
 		whatif.New(predictor),
 		builtIn(env),

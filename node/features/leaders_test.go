@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/api/pgview"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/apitest"
 	"github.com/pgctl/pgctl/node/feature"
@@ -29,6 +30,8 @@ type leaders struct {
 
 	mu   sync.Mutex
 	edit func(*api.LiveStatus)
+	// applications returns what the clients of a cluster do in a minute. Its default is nothing.
+	applications func(cluster string, at time.Time) pgview.LoadPoint
 }
 
 // startLeaders must be called in a bubble. wrap, which may be nil, changes each controller.
@@ -51,7 +54,7 @@ func startLeaders(t *testing.T, wrap func(service.Controller) service.Controller
 		env.HostStatus = heartbeats.HostStatus
 		env.Postgres.Credential = func(model.OSUser) (*syscall.Credential, error) { return nil, errors.New("no such user") }
 
-		for _, c := range features.All(env, features.Daemon{Raft: store}).LeaderControllers {
+		for _, c := range features.All(env, features.Daemon{Raft: store, API: l.serve(heartbeats.LazyAPI())}).LeaderControllers {
 			if !slices.Contains(names, c.Name) {
 				continue
 			}

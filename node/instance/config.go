@@ -241,6 +241,7 @@ func (c *configurator) settings(spec model.ClusterSpec, st *protocolState) (conf
 		ClosedLibraries: c.pg.ClosedLibraries(),
 		Members:         members,
 		HBA:             spec.HBA,
+		AddedHBA:        spec.AddedHBA,
 		Ident:           spec.Ident,
 		LDAPPassword:    spec.LDAPSecret != "",
 		SourceRanges:    spec.SourceRanges,

@@ -49,7 +49,7 @@ func (k *readinessKeeper) lookUpRoutes() *clientRoutes {
 // clientNetworks returns the networks of other machines from which a spec admits clients.
 func clientNetworks(spec *model.ClusterSpec) (networks []netip.Prefix) {
 	blocks := slices.Clone(spec.SourceRanges)
-	for _, line := range spec.HBA {
+	for _, line := range spec.UserHBA() {
 		if rule, err := hba.Parse(line); err == nil && rule.Method != "reject" {
 			blocks = append(blocks, rule.Address.Text())
 		}

@@ -222,13 +222,83 @@ paths:
         "429": {$ref: '#/components/responses/TooMany'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Error'}
+  /classes:
+    get:
+      operationId: listClasses
+      summary: List the classes, their members, and the violations of rules
+      security: [{certificate: [viewer]}, {token: [viewer]}]
+      parameters:
+        - {$ref: '#/components/parameters/index'}
+        - {$ref: '#/components/parameters/wait'}
+        - {$ref: '#/components/parameters/consistent'}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Classes'}}
+        "400": {$ref: '#/components/responses/Invalid'}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
+    post:
+      operationId: applyClasses
+      summary: Create or replace the classes in a manifest, and begin their rollouts
+      security: [{certificate: [admin]}, {token: [admin]}]
+      parameters:
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
+        - {name: confirm, in: query, description: a class whose shorter retention is accepted, schema: {type: string}}
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/ClassesRequest'}}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/ClassesResult'}}
+        "400": {$ref: '#/components/responses/Invalid'}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "422": {$ref: '#/components/responses/Refused'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
+  /classes/{name}:
+    delete:
+      operationId: deleteClass
+      summary: Delete a class that no cluster has
+      security: [{certificate: [admin]}, {token: [admin]}]
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
+        "400": {$ref: '#/components/responses/Invalid'}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "422": {$ref: '#/components/responses/Refused'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
   /clusters:
     get:
       operationId: listClusters
       summary: List clusters with their health
       security: [{certificate: [viewer]}, {token: [viewer]}]
       parameters:
-        - {name: selector, in: query, description: 'only the clusters that match this Kubernetes label selector, which also knows the keys name, team, version and health; not found if none would match whatever its health', schema: {type: string}}
+        - {name: selector, in: query, description: 'only the clusters that match this Kubernetes label selector, which also knows the keys name, team, class, version and health; not found if none would match whatever its health', schema: {type: string}}
         - {$ref: '#/components/parameters/index'}
         - {$ref: '#/components/parameters/wait'}
         - {$ref: '#/components/parameters/consistent'}
@@ -1436,7 +1506,7 @@ paths:
       parameters:
         - {name: after, in: query, description: only events with a higher index, schema: {type: integer}}
         - {name: cluster, in: query, description: only events of this cluster, schema: {type: string}}
-        - {name: selector, in: query, description: 'only the clusters that match this Kubernetes label selector, which also knows the keys name, team, version and health; not found if none would match whatever its health', schema: {type: string}}
+        - {name: selector, in: query, description: 'only the clusters that match this Kubernetes label selector, which also knows the keys name, team, class, version and health; not found if none would match whatever its health', schema: {type: string}}
         - {name: since, in: query, description: 'an RFC 3339 time, or a duration before now', schema: {type: string, examples: [2h]}}
         - {name: limit, in: query, description: 'default 200, or all with since', schema: {type: integer}}
         - {name: follow, in: query, description: 'stream JSON lines or, by Accept, server-sent events', schema: {type: boolean}}
@@ -2376,7 +2446,7 @@ paths:
       parameters:
         - {name: cluster, in: query, description: only those of this cluster, schema: {type: string}}
         - {name: active, in: query, description: only those that have not ended, schema: {type: boolean}}
-        - {name: selector, in: query, description: 'only the clusters that match this Kubernetes label selector, which also knows the keys name, team, version and health; not found if none would match whatever its health', schema: {type: string}}
+        - {name: selector, in: query, description: 'only the clusters that match this Kubernetes label selector, which also knows the keys name, team, class, version and health; not found if none would match whatever its health', schema: {type: string}}
         - {$ref: '#/components/parameters/index'}
         - {$ref: '#/components/parameters/wait'}
         - {$ref: '#/components/parameters/consistent'}
@@ -2555,6 +2625,168 @@ paths:
         "403": {$ref: '#/components/responses/Forbidden'}
         "409": {$ref: '#/components/responses/Conflict'}
         "413": {$ref: '#/components/responses/TooLarge'}
+        "422": {$ref: '#/components/responses/Refused'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
+  /rollouts:
+    get:
+      operationId: listRollouts
+      summary: List the rollouts to many clusters
+      security: [{certificate: [viewer]}, {token: [viewer]}]
+      parameters:
+        - {$ref: '#/components/parameters/index'}
+        - {$ref: '#/components/parameters/wait'}
+        - {$ref: '#/components/parameters/consistent'}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Rollouts'}}
+        "400": {$ref: '#/components/responses/Invalid'}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
+    post:
+      operationId: startRollout
+      summary: Restart many clusters in waves
+      security: [{certificate: [operator]}, {token: [operator]}]
+      parameters:
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/RolloutRequest'}}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/RolloutResult'}}
+        "400": {$ref: '#/components/responses/Invalid'}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "422": {$ref: '#/components/responses/Refused'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
+  /rollouts/{name}:
+    get:
+      operationId: getRollout
+      summary: Get the waves of a rollout, and its evidence
+      security: [{certificate: [viewer]}, {token: [viewer]}]
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+        - {$ref: '#/components/parameters/index'}
+        - {$ref: '#/components/parameters/wait'}
+        - {$ref: '#/components/parameters/consistent'}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/RolloutResult'}}
+        "400": {$ref: '#/components/responses/Invalid'}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
+  /rollouts/{name}/cancel:
+    post:
+      operationId: cancelRollout
+      summary: End a rollout of restarts
+      security: [{certificate: [operator]}, {token: [operator]}]
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/RolloutResult'}}
+        "400": {$ref: '#/components/responses/Invalid'}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "422": {$ref: '#/components/responses/Refused'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
+  /rollouts/{name}/continue:
+    post:
+      operationId: continueRollout
+      summary: Continue a paused rollout, or a halted one despite its evidence
+      security: [{certificate: [operator]}, {token: [operator]}]
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/RolloutResult'}}
+        "400": {$ref: '#/components/responses/Invalid'}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "422": {$ref: '#/components/responses/Refused'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
+  /rollouts/{name}/pause:
+    post:
+      operationId: pauseRollout
+      summary: Let a rollout change no further cluster
+      security: [{certificate: [operator]}, {token: [operator]}]
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/RolloutResult'}}
+        "400": {$ref: '#/components/responses/Invalid'}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "422": {$ref: '#/components/responses/Refused'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
+  /rollouts/{name}/revert:
+    post:
+      operationId: revertRollout
+      summary: Take the change of a class back
+      security: [{certificate: [admin]}, {token: [admin]}]
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
+        - {name: confirm, in: query, description: a class whose shorter retention is accepted, schema: {type: string}}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/ClassesResult'}}
+        "400": {$ref: '#/components/responses/Invalid'}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
         "422": {$ref: '#/components/responses/Refused'}
         "429": {$ref: '#/components/responses/TooMany'}
         "503": {$ref: '#/components/responses/Unavailable'}
@@ -2845,7 +3077,7 @@ paths:
       security: [{certificate: [viewer]}, {token: [viewer]}]
       parameters:
         - {name: clusters, in: query, description: false leaves only the health of the installation, schema: {type: boolean}}
-        - {name: selector, in: query, description: 'only the clusters that match this Kubernetes label selector, which also knows the keys name, team, version and health; not found if none would match whatever its health', schema: {type: string}}
+        - {name: selector, in: query, description: 'only the clusters that match this Kubernetes label selector, which also knows the keys name, team, class, version and health; not found if none would match whatever its health', schema: {type: string}}
         - {$ref: '#/components/parameters/index'}
         - {$ref: '#/components/parameters/wait'}
         - {$ref: '#/components/parameters/consistent'}
@@ -3733,6 +3965,68 @@ components:
         checks: {type: array, items: {$ref: '#/components/schemas/Check'}}
         exempt: {type: array, items: {type: string}, description: '`exempt` lists the clusters that were left out: stopped ones, copies that expire, and those with the annotation pgctl/production: "false".'}
         unchecked: {type: array, items: {type: string}, description: 'what production also needs, but pgctl cannot see'}
+    ClassDetail:
+      type: object
+      description: ClassDetail is a class with those of its members that the caller may see. A viewer gets no likely secrets.
+      required: [name, spec, revision, manifest, members]
+      properties:
+        name: {type: string}
+        spec: {$ref: '#/components/schemas/ClassSpec'}
+        revision: {type: integer, description: store index of the last change, readOnly: true}
+        manifest: {type: string, description: the class as YAML}
+        default: {type: boolean, description: new clusters get it unless they name another}
+        members: {type: array, items: {$ref: '#/components/schemas/ClassMember'}, description: by name}
+    ClassMember:
+      type: object
+      description: ClassMember is a cluster of a class, with the ways in which it deviates.
+      required: [cluster]
+      properties:
+        cluster: {type: string}
+        behind: {type: boolean, description: it has an earlier version of the class}
+        overrides: {type: array, items: {type: string}, description: the paths at which its manifest replaces a value of the class}
+    ClassPlan:
+      type: object
+      description: ClassPlan is what a change of a class does.
+      required: [name, action]
+      properties:
+        name: {type: string}
+        action: {type: string, enum: [create, change, none]}
+        changes: {type: array, items: {$ref: '#/components/schemas/Change'}}
+        members: {type: array, items: {$ref: '#/components/schemas/ClusterPlan'}, description: '`members` has the plan of each cluster that gets another version of the class.'}
+        rollout: {$ref: '#/components/schemas/FleetRollout', description: '`rollout` brings it to them. It is absent if there are none.'}
+    ClassSpec:
+      type: object
+      description: ClassSpec has the values that the members of a class get unless their manifests have others, and its rules.
+      properties:
+        parameters: {type: object, additionalProperties: {type: string}}
+        resources: {$ref: '#/components/schemas/Resources'}
+        retention: {$ref: '#/components/schemas/Retention', description: in the first repository}
+        maintenanceWindows: {type: array, items: {type: string}}
+        hba: {type: array, items: {type: string}, description: lines of pg_hba.conf that precede those of a member}
+        fixed: {type: array, items: {type: string}, description: '`fixed` has the paths at and below which a member must have the value of the class, or the default.'}
+    Classes:
+      type: object
+      description: Classes is the response to GET /v1/classes.
+      required: [index, ageMs, classes]
+      properties:
+        index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
+        ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
+        classes: {type: array, items: {$ref: '#/components/schemas/ClassDetail'}, description: by name}
+        violations: {type: array, items: {$ref: '#/components/schemas/Violation'}, description: '`violations` has those of the caller''s clusters, which were there before the rule.'}
+    ClassesRequest:
+      type: object
+      description: ClassesRequest is the body of POST /v1/classes.
+      required: [manifest]
+      properties:
+        manifest: {type: string, description: YAML or JSON with objects of kind PostgresClass}
+    ClassesResult:
+      type: object
+      description: ClassesResult is the response to a change of classes.
+      required: [index, ageMs, classes]
+      properties:
+        index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
+        ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
+        classes: {type: array, items: {$ref: '#/components/schemas/ClassPlan'}}
     Client:
       type: object
       description: Client is an application at one address.
@@ -3938,6 +4232,8 @@ components:
         deletionProtection: {type: boolean, description: '`deletionProtection` refuses the deletion of the cluster, a restore in place, and the pruning of its backups.'}
         tuningProfile: {type: string, enum: [oltp, olap, mixed], description: 'empty: no parameters are derived'}
         extensionWorkers: {type: string, enum: [running, stopped], description: '`extensionWorkers` begins as stopped in a clone. If a change omits it, the cluster keeps its value.'}
+        class: {type: string, description: '`class` names the class whose values are in this spec; see Status.Inherited. If a change omits it, it stays.'}
+        addedHBA: {type: array, items: {type: string}, description: '`addedHBA` has lines of pg_hba.conf that precede those of HBA, or the default ones.'}
         disposableUnloggedTables: {type: boolean, description: '`disposableUnloggedTables` lets planned work empty unlogged tables, as if there were none.'}
         pooler: {$ref: '#/components/schemas/Pooler'}
         virtualIPs: {type: object, additionalProperties: {type: [array, "null"], items: {type: string}}, description: '`virtualIPs` has a key for each service that gets one virtual IP per subnet. The value lists fixed addresses, which are used instead of a pool''s in their subnets.'}
@@ -3981,6 +4277,7 @@ components:
       properties:
         name: {type: string}
         team: {type: string}
+        class: {type: string}
         version: {type: integer}
         instances: {type: integer, description: desired number}
         port: {type: integer}
@@ -4441,6 +4738,13 @@ components:
         ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
         events: {type: array, items: {$ref: '#/components/schemas/Event'}, description: oldest first}
         omitted: {type: integer, description: '`omitted` counts the events that the limit has left out: later ones with ?after=, and otherwise earlier ones.'}
+    Evidence:
+      type: object
+      description: Evidence is a sign that a change has harmed a cluster.
+      required: [cluster, message]
+      properties:
+        cluster: {type: string}
+        message: {type: string}
     Expiration:
       type: object
       description: Expiration is the end of a certificate, a revocation list or a token. The zero value is never announced.
@@ -4501,6 +4805,22 @@ components:
       required: [clusters]
       properties:
         clusters: {type: object, additionalProperties: {$ref: '#/components/schemas/CurrentLoad'}, description: one whose primary has no recent sample is absent}
+    FleetRollout:
+      type: object
+      description: FleetRollout brings one change to many clusters, a wave at a time.
+      required: [name, work, phase, waves, created, revision]
+      properties:
+        name: {type: string}
+        work: {type: string, enum: [class, commit, restart, upgrade]}
+        subject: {type: string, description: the class or the git source}
+        commit: {type: string}
+        now: {type: boolean, description: its restarts wait for no maintenance window}
+        before: {$ref: '#/components/schemas/ClassSpec', description: '`before` is the last version of the class that was rolled out completely. Responses leave it out.'}
+        phase: {type: string, enum: [running, paused, halted, done, canceled, reverted, replaced]}
+        waves: {type: array, items: {$ref: '#/components/schemas/Wave'}}
+        evidence: {type: array, items: {$ref: '#/components/schemas/Evidence'}, description: why it has halted}
+        created: {type: string, format: date-time}
+        revision: {type: integer, description: store index of the last change}
     ForeignWAL:
       type: object
       description: ForeignWAL is what a second writer has left in a series; see Branch.
@@ -4555,12 +4875,13 @@ components:
       required: [path, state]
       properties:
         path: {type: string, description: relative to the root of the repository}
-        state: {type: string, enum: [pending, synced, drifted, failed, skipped]}
+        state: {type: string, enum: [pending, synced, drifted, waiting, failed, skipped]}
         message: {type: string, description: 'the error, the differences or the warnings'}
         clusters: {type: array, items: {type: string}, description: declared by the last version that did not fail}
         teams: {type: array, items: {type: string}, description: likewise for PostgresTeam resources}
         hash: {type: string, description: of the content}
         applied: {type: boolean, description: 'this content has been applied, so any difference is drift'}
+        held: {type: array, items: {type: string}, description: '`held` has the clusters that get this content with their wave of a rollout.'}
     GitOrphan:
       type: object
       description: GitOrphan is a cluster or PostgresTeam of a git source that the repository no longer declares.
@@ -4568,7 +4889,7 @@ components:
       properties:
         kind: {type: string, enum: [cluster, PostgresTeam]}
         name: {type: string}
-        state: {type: string, enum: [pending, synced, drifted, failed, skipped]}
+        state: {type: string, enum: [pending, synced, drifted, waiting, failed, skipped]}
         message: {type: string, description: why it still exists}
     GitPreviewFile:
       type: object
@@ -4636,7 +4957,7 @@ components:
       properties:
         revision: {type: integer, description: the GitSync.Revision that it is about}
         changed: {type: string, format: date-time}
-        state: {type: string, enum: [pending, synced, drifted, failed, skipped]}
+        state: {type: string, enum: [pending, synced, drifted, waiting, failed, skipped]}
         error: {type: string, description: '`error` is why the repository could not be read. The fields below are then those of the last success.'}
         commit: {type: string}
         files: {type: array, items: {$ref: '#/components/schemas/GitFile'}, description: sorted by path}
@@ -4874,6 +5195,13 @@ components:
         index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
         ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
         incidents: {type: array, items: {$ref: '#/components/schemas/Incident'}, description: oldest first}
+    Inheritance:
+      type: object
+      description: Inheritance is what a cluster has from its class. The values are in its spec too.
+      required: [from]
+      properties:
+        from: {$ref: '#/components/schemas/ClassSpec', description: '`from` is the version of the class that the cluster follows. It is behind the class until a rollout gets here.'}
+        taken: {type: array, items: {type: string}, description: '`taken` has the paths of the values that the manifest has left to the class, sorted.'}
     InstallationStatus:
       type: object
       description: 'InstallationStatus is the health of what belongs to no cluster: the Raft group, the hosts, and the means to recover from a total loss.'
@@ -5202,6 +5530,8 @@ components:
         cores: {type: integer}
         sessions: {type: array, items: {type: number}, description: one value for each name in series}
         transactions: {type: number, description: '`transactions` is the mean number of commits and rollbacks per second and instance. Like the following values, it is absent if it was not measured.'}
+        rollbacks: {type: number, description: among them}
+        endedSessions: {type: number, description: '`endedSessions` is the mean number per second that the server has ended, as after a timeout, or that were killed.'}
         connections: {type: integer, description: when they were closest to their limit}
         maxConnections: {type: integer, description: that limit}
         diskUsedBytes: {type: integer, description: 'of the file system with data or WAL, at its fullest'}
@@ -6180,6 +6510,14 @@ components:
       properties:
         origin: {type: string, description: such as "ALTER SYSTEM"}
         undo: {type: string, description: one SQL statement}
+    Retention:
+      type: object
+      description: Retention has the fields of Backup that say how long backups stay.
+      properties:
+        keep: {type: integer}
+        keepDays: {type: integer}
+        keepMonthly: {type: integer}
+        keepYearly: {type: integer}
     Revert:
       type: object
       description: Revert is the evidence that copies of a cluster have gone back in time, as after a revert to a snapshot. It lasts until the cluster has a steady primary again. It is replaced, never modified.
@@ -6239,6 +6577,31 @@ components:
         parameters: {type: array, items: {type: string}, description: 'names of the reverted parameters, sorted'}
         instance: {type: string}
         reason: {type: string, description: error of the failed start}
+    RolloutRequest:
+      type: object
+      description: RolloutRequest is the body of POST /v1/rollouts. The clusters that are stopped are left out.
+      required: [selector]
+      properties:
+        selector: {type: string, description: see GET /v1/clusters}
+        upgrade: {type: boolean, description: the restarts are for a minor upgrade}
+        now: {type: boolean, description: they wait for no maintenance window}
+    RolloutResult:
+      type: object
+      description: RolloutResult is the response to a request about one rollout.
+      required: [index, ageMs, changed, rollout]
+      properties:
+        index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
+        ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
+        changed: {type: boolean, description: 'in a dry run, whether it would'}
+        rollout: {$ref: '#/components/schemas/FleetRollout'}
+    Rollouts:
+      type: object
+      description: Rollouts is the response to GET /v1/rollouts.
+      required: [index, ageMs, rollouts]
+      properties:
+        index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
+        ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
+        rollouts: {type: array, items: {$ref: '#/components/schemas/FleetRollout'}, description: 'the unfinished and the last 20, latest last'}
     Rooms:
       type: object
       description: Rooms is the response to GET /v1/capacity.
@@ -6613,6 +6976,7 @@ components:
         commits: {type: number, description: 'per second, including pgctl''s own checks'}
         rollbacks: {type: number, description: per second}
         wal: {type: integer, description: 'written per second, or replayed on a standby'}
+        endedSessions: {type: number, description: '`endedSessions` is the number per second that the server has ended with a fatal error, or that were terminated.'}
         replayLagBytes: {type: integer, description: '`replayLagBytes` is the WAL that a standby has received but not replayed.'}
         xidsLeft: {type: integer, description: '`xidsLeft` and `multiXactsLeft` count the IDs until PostgreSQL refuses writes to prevent wraparound.'}
         multiXactsLeft: {type: integer}
@@ -6640,6 +7004,7 @@ components:
         volumes: {$ref: '#/components/schemas/VolumeStatus', description: changes without a new Revision}
         tuned: {type: object, additionalProperties: {type: string}, description: '`tuned` holds the parameters that were derived from Spec.TuningProfile. They are in Spec.Parameters too.'}
         rollback: {$ref: '#/components/schemas/Rollback', description: present from a rollback of Spec.Parameters to the next change}
+        inherited: {$ref: '#/components/schemas/Inheritance', description: present if the cluster has a class}
         restore: {$ref: '#/components/schemas/PendingRestore', description: present while a restore in place is being prepared}
         upgrade: {$ref: '#/components/schemas/Upgrade', description: changes without a new Revision until it replaces the data}
         migration: {$ref: '#/components/schemas/Migration', description: changes without a new Revision until a cutover}
@@ -7056,6 +7421,15 @@ components:
         version: {type: string}
         go: {type: string}
         host: {type: string}
+    Violation:
+      type: object
+      description: Violation is a value of a cluster that its class or the limits of its team do not allow.
+      required: [cluster, path, value, rule]
+      properties:
+        cluster: {type: string}
+        path: {type: string}
+        value: {type: string}
+        rule: {type: string, description: such as "is fixed by class gold"}
     VirtualIP:
       type: object
       description: VirtualIP is an address that is allocated to a service of a cluster and moves between the hosts of one subnet.
@@ -7157,6 +7531,18 @@ components:
         state: {type: string, enum: [complete, loading, paused, memory, readers]}
         hotBytes: {type: integer, description: size of the hot blocks}
         cachedBytes: {type: integer, description: the part of them that is in the kernel's cache}
+    Wave:
+      type: object
+      description: Wave is a group of clusters that is changed and then watched.
+      required: [clusters, wait]
+      properties:
+        clusters: {type: array, items: {type: string}}
+        wait: {type: integer, description: in nanoseconds; for which they are watched after the last has changed}
+        began: {type: string, format: date-time}
+        changed: {type: object, additionalProperties: {type: string, format: date-time}, description: 'when the change was in effect, by cluster'}
+        unhealthy: {type: array, items: {type: string}, description: '`unhealthy` were so when the wave began. They get the change, but are not waited for, and their health is no evidence.'}
+        excused: {type: array, items: {type: string}, description: a person has continued despite evidence from them}
+        outcome: {type: string, enum: [passed, untested, accepted]}
     Webhook:
       type: object
       description: Webhook describes where the events of a team go, except for the URL and the key.

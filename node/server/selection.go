@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"net/http"
 	"slices"
 	"strconv"
@@ -12,7 +13,7 @@ import (
 
 // SelectorDoc is the entry of Doc.Params for a route that calls [Select].
 const SelectorDoc = api.SelectorParam + ": only the clusters that match this Kubernetes label selector, which also " +
-	"knows the keys name, team, version and health; not found if none would match whatever its health"
+	"knows the keys name, team, class, version and health; not found if none would match whatever its health"
 
 // Select narrows view to the clusters that the request's selector matches now, if it has one. It fails like
 // [selector.Parse] and [selector.Selector.Select].
@@ -22,25 +23,32 @@ func Select(w http.ResponseWriter, r *http.Request, view View) (View, error) {
 		return view, nil
 	}
 
+	view, err := view.Narrowed(r.Context(), strings.Join(texts, ","))
+	if err == nil {
+		w.Header().Set(api.HeaderSelected, strconv.Itoa(len(view.selected)))
+	}
+	return view, err
+}
+
+// Narrowed is like [Select] for a selector that is not in the query. ctx must be that of a request.
+func (v View) Narrowed(ctx context.Context, text string) (View, error) {
+	s, err := selector.Parse(text)
+	if err != nil {
+		return v, err
+	}
 	healthOf := func(names []string) map[string]api.Level {
-		return requestInfoFrom(r.Context()).server.HealthOf(r.Context(), view.State, names)
+		return requestInfoFrom(ctx).server.HealthOf(ctx, v.State, names)
 	}
-	all := slices.Collect(view.Clusters())
-	s, err := selector.Parse(strings.Join(texts, ","))
+	names, err := s.Select(slices.Collect(v.Clusters()), healthOf)
 	if err != nil {
-		return view, err
-	}
-	names, err := s.Select(all, healthOf)
-	if err != nil {
-		return view, err
+		return v, err
 	}
 
-	view.selected = map[string]bool{}
+	v.selected = map[string]bool{}
 	for _, name := range names {
-		view.selected[name] = true
+		v.selected[name] = true
 	}
-	w.Header().Set(api.HeaderSelected, strconv.Itoa(len(names)))
-	return view, nil
+	return v, nil
 }
 
 // WithSelection is like [WithView] for a route with [SelectorDoc].

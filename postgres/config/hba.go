@@ -89,18 +89,18 @@ func (s Settings) subscriberLines() (lines []string, err error) {
 
 // userLines returns the pg_hba.conf lines that admit clients while the instance is open.
 func (s Settings) userLines(members []string) ([]string, error) {
-	if len(s.HBA) > 0 {
-		var lines []string
-		for i, line := range s.HBA {
-			rule, err := hba.Parse(line)
-			if err != nil {
-				return nil, model.Invalid(fmt.Sprintf("hba[%d]", i), "%w", err)
-			}
-			if option := s.missingOption(rule); option != "" {
-				line = rule.String() + " " + option
-			}
-			lines = append(lines, line)
+	var lines []string
+	for i, line := range slices.Concat(s.AddedHBA, s.HBA) {
+		rule, err := hba.Parse(line)
+		if err != nil {
+			return nil, model.Invalid(fmt.Sprintf("hba[%d]", i), "%w", err)
 		}
+		if option := s.missingOption(rule); option != "" {
+			line = rule.String() + " " + option
+		}
+		lines = append(lines, line)
+	}
+	if len(s.HBA) > 0 {
 		return lines, nil
 	}
 
@@ -109,7 +109,7 @@ func (s Settings) userLines(members []string) ([]string, error) {
 		return nil, err
 	}
 
-	lines := []string{"local all all scram-sha-256"}
+	lines = append(lines, "local all all scram-sha-256")
 	all := slices.Concat([]string{"127.0.0.0/8", "::1/128"}, members, sources)
 	slices.Sort(all)
 	for _, source := range slices.Compact(all) {

@@ -92,6 +92,7 @@ type Settings struct {
 	CloneHosts   []string // addresses of other hosts that may take a base backup
 	FollowerRole string   // in a standby cluster, the role as which members stream
 	HBA          []string // user pg_hba.conf lines, replacing the default client lines
+	AddedHBA     []string // precede those of HBA, or the default ones
 	Ident        []string // user pg_ident.conf lines
 	LDAPPassword bool     // lines of HBA get their bind password from LDAPFile
 	SourceRanges []string // client CIDR blocks, in addition to Members and loopback

@@ -2,6 +2,7 @@ package fleet
 
 import (
 	"context"
+	"encoding/json"
 	"slices"
 	"strings"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/provision/host"
 )
 
@@ -39,6 +41,11 @@ func (f *fleet) restartClusters(ctx context.Context, now bool) error {
 		}
 	}
 
+	requested, err = f.leaveToWaves(ctx, requested, now)
+	if err != nil {
+		return err
+	}
+
 	var ids []model.OperationID
 	for _, c := range requested {
 		out, err := f.api.RequestMaintenance(ctx, c.Name, api.MaintenanceRequest{
@@ -57,6 +64,47 @@ func (f *fleet) restartClusters(ctx context.Context, now bool) error {
 		}
 	}
 	return f.awaitHealth(ctx, requested)
+}
+
+// hasWaves reports whether the installation has declared waves.
+func (f *fleet) hasWaves(ctx context.Context) (bool, error) {
+	all, err := f.api.Settings(ctx)
+	return slices.ContainsFunc(all.Settings, func(s api.SettingEntry) bool {
+		var waves []any
+		return s.Key == settings.RolloutWaves && json.Unmarshal(s.Value, &waves) == nil && len(waves) > 0
+	}), err
+}
+
+// leaveToWaves begins a rollout of restarts if waves are declared, and returns the clusters that are not in it.
+func (f *fleet) leaveToWaves(ctx context.Context, all []api.ClusterStatus, now bool) ([]api.ClusterStatus, error) {
+	var names []string
+	var followers []api.ClusterStatus // of online upgrades, which have no applications
+	for _, c := range all {
+		if model.IsFollower(c.Name) {
+			followers = append(followers, c)
+		} else {
+			names = append(names, c.Name)
+		}
+	}
+	if hasWaves, err := f.hasWaves(ctx); err != nil || !hasWaves || len(names) == 0 {
+		return all, err
+	}
+
+	earlier, err := f.api.Rollouts(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, r := range earlier.Rollouts {
+		if r.Work == model.FleetUpgrade && !r.Ended() {
+			f.tally.rollout = r
+			return followers, nil
+		}
+	}
+
+	selector := "name in (" + strings.Join(names, ",") + ")"
+	out, err := f.api.StartRollout(ctx, api.RolloutRequest{Selector: selector, Upgrade: true, Now: now})
+	f.tally.rollout = out.Rollout
+	return followers, err
 }
 
 // withdrawRestart cancels the restart that an earlier run has requested for a cluster whose hosts have since rebooted.

@@ -21,6 +21,8 @@ type tally struct {
 	restarted          int      // clusters
 	postponed          []string // clusters with a restart that waits for their maintenance window
 	unrebooted         []string // hosts with a cluster that is outside its maintenance window
+
+	rollout model.FleetRollout // that restarts the clusters, if it has a name
 }
 
 // String returns the summary.
@@ -38,6 +40,9 @@ func (t tally) pending() error {
 	case len(t.unrebooted) > 0:
 		return model.Pendingf("the packages are upgraded; the reboot of %s waits for the windows of all its clusters",
 			strings.Join(t.unrebooted, ", ")).WithHint("run this command again in those windows, or with --now")
+	case t.rollout.Name != "":
+		return model.Pendingf("the packages are upgraded; rollout %s restarts the clusters in waves, and is %s",
+			t.rollout.Name, t.rollout.Phase).WithHint("follow it with pgctl rollout wait %s", t.rollout.Name)
 	case clusters != "":
 		return model.Pendingf("the packages are upgraded; restarts wait for the maintenance window of %s", clusters).
 			WithHint("they need no further command; to restart at once, run pgctl upgrade minor --now")
@@ -79,6 +84,11 @@ func (f *fleet) checkExposed(ctx context.Context, now bool) error {
 		return err
 	}
 
+	hasWaves, err := f.hasWaves(ctx)
+	if err != nil {
+		return err
+	}
+
 	for _, t := range f.targets {
 		for _, c := range all.Clusters {
 			belongs := func(instance string) bool {
@@ -94,6 +104,10 @@ func (f *fleet) checkExposed(ctx context.Context, now bool) error {
 			if !f.isSelected(c.Name) {
 				return model.Errorf(model.CodeRefused, breaks, t.facts.Exposed[at], "is not selected").
 					WithHint("see pgctl status %s; select it too", c.Name)
+			}
+			if hasWaves {
+				return model.Errorf(model.CodeRefused, breaks, t.facts.Exposed[at], "would wait for its wave").
+					WithHint("see pgctl status %s; restart it first", c.Name)
 			}
 			if wait := c.Maintenance.WindowWait(); wait != nil && !now {
 				return model.Errorf(model.CodeRefused, breaks, t.facts.Exposed[at], "whose restart "+wait.Message).

@@ -220,6 +220,11 @@ func (r *recovery) createCluster(
 			}
 		}
 	}
+	if r.DryRun {
+		if text, err = manifest.WithClasses(text, r.saved.Classes); err != nil {
+			return err
+		}
+	}
 	if _, err := r.api.Apply(ctx, c.Name, text, r.DryRun); err != nil {
 		return err
 	}

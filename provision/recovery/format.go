@@ -13,6 +13,7 @@ type Installation struct {
 	Settings      map[string]string    `json:"settings"` // the values are JSON
 	Secrets       []api.Secret         `json:"secrets"`
 	PostgresTeams []model.PostgresTeam `json:"postgresTeams"`
+	Classes       []model.Class        `json:"classes,omitempty"`
 	Clusters      []SavedCluster       `json:"clusters"` // without deleted ones; ordered by port
 
 	// Series has those of all clusters, including deleted and purged ones; for each name and team, the newest is first.

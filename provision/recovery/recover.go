@@ -15,6 +15,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
 	"github.com/pgctl/pgctl/backup/repository"
+	"github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/names"
 	"github.com/pgctl/pgctl/model/settings"
@@ -112,6 +113,9 @@ func Recover(ctx context.Context, c *client.Client, opts Options) ([]Recovered, 
 	}
 	for _, t := range r.saved.PostgresTeams {
 		r.add("PostgresTeam", t.Name, func() error { return r.putTeam(ctx, t) })
+	}
+	for _, class := range r.saved.Classes {
+		r.add("class", class.Name, func() error { return r.putClass(ctx, class) })
 	}
 	for _, pool := range r.saved.VirtualIPPools {
 		r.addPool(ctx, pool)
@@ -255,6 +259,14 @@ func (r *recovery) listExisting(ctx context.Context) error {
 		r.exists[[2]string{"git source", s.Config.Name}] = true
 	}
 
+	classes, err := r.api.Classes(ctx)
+	if err != nil {
+		return err
+	}
+	for _, class := range classes.Classes {
+		r.exists[[2]string{"class", class.Name}] = true
+	}
+
 	teams, err := r.api.Teams(ctx)
 	for _, t := range teams.PostgresTeams {
 		r.exists[[2]string{"PostgresTeam", t.Name}] = true
@@ -384,6 +396,15 @@ func (r *recovery) addGitSource(ctx context.Context, source model.GitConfig, fai
 	if item.Outcome == Created {
 		item.Detail = "once its clusters are restored, run pgctl manifest git run " + source.Name + " --take-over"
 	}
+}
+
+func (r *recovery) putClass(ctx context.Context, class model.Class) error {
+	text, err := manifest.EncodeClass(class)
+	if err != nil || r.DryRun {
+		return err
+	}
+	_, err = r.api.ApplyClasses(ctx, text)
+	return err
 }
 
 func (r *recovery) putTeam(ctx context.Context, t model.PostgresTeam) error {

@@ -173,7 +173,8 @@ func (r *recovery) load() (repository.SnapshotName, error) {
 	return newest, nil
 }
 
-// addDeleted adds the clusters of an earlier snapshot that s no longer has, with the secrets that their manifests name.
+// addDeleted adds the clusters of an earlier snapshot that s no longer has, with the secrets and classes that their
+// manifests name.
 func (s *Installation) addDeleted(earlier Installation) {
 	for _, c := range earlier.Clusters {
 		if s.has(c.Name) {
@@ -182,6 +183,12 @@ func (s *Installation) addDeleted(earlier Installation) {
 
 		c.deleted = true
 		s.Clusters = append(s.Clusters, c)
+		for _, class := range earlier.Classes {
+			same := func(o model.Class) bool { return o.Name == class.Name }
+			if strings.Contains(c.Manifest, class.Name) && !slices.ContainsFunc(s.Classes, same) {
+				s.Classes = append(s.Classes, class)
+			}
+		}
 		for _, secret := range earlier.Secrets {
 			same := func(o api.Secret) bool { return o.Owner == secret.Owner && o.Name == secret.Name }
 			if secret.Owner == model.Owner(c.Addresses.Team) && strings.Contains(c.Manifest, secret.Name) &&

@@ -28,8 +28,8 @@ var originIndex = index[model.Cluster]{"origin", func(c *model.Cluster) string {
 // what it adds.
 //
 // The cluster keeps its stored Status. Of Cluster.Status, only the results of planning are read: Tuned, Reserved,
-// RemovedRoles, whether there is an Upgrade, and for a new cluster Data.Origin and the OSUser from which a free one is
-// looked for. A new cluster with a FormerOwner is adopted.
+// RemovedRoles, Inherited, whether there is an Upgrade, and for a new cluster Data.Origin and the OSUser from which a
+// free one is looked for. A new cluster with a FormerOwner is adopted.
 type PutCluster struct {
 	Cluster model.Cluster  `json:"cluster"`
 	Expect  *uint64        `json:"expect,omitempty"`  // revision; 0: must not exist; nil: any
@@ -90,6 +90,7 @@ func (c PutCluster) put(t *tx) error {
 	next.Status.Tuned = planned.Tuned
 	next.Status.Reserved = planned.Reserved
 	next.Status.RemovedRoles = planned.RemovedRoles
+	next.Status.Inherited = planned.Inherited
 	next.Status.Rollback = nil
 
 	if err := cmp.Or(old.CheckManifestSource(next.Source, c.TakeOver), old.CheckNoOwnerChange()); err != nil {
@@ -101,7 +102,7 @@ func (c PutCluster) put(t *tx) error {
 	}
 
 	next.Status.Volumes = volumesAfterChange(t, old, &next)
-	if err := checkLimits(t.txn, &next); err != nil {
+	if err := cmp.Or(checkClass(t, old, &next), checkLimits(t.txn, &next)); err != nil {
 		return err
 	}
 	if err := reserveRoom(t, old, &next); err != nil {

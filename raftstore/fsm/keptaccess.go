@@ -70,10 +70,11 @@ func (m *accessMerge) keepRules(c *model.Cluster) {
 	present, _ := m.present.Cluster(c.Name)
 	next := *c
 	next.Spec.HBA = present.Spec.HBA
+	next.Spec.AddedHBA = present.Spec.AddedHBA
 	next.Spec.Ident = present.Spec.Ident
 	next.Spec.SourceRanges = present.Spec.SourceRanges
 
-	isSame := slices.Equal(next.Spec.HBA, c.Spec.HBA) && slices.Equal(next.Spec.Ident, c.Spec.Ident) &&
+	isSame := slices.Equal(next.Spec.UserHBA(), c.Spec.UserHBA()) && slices.Equal(next.Spec.Ident, c.Spec.Ident) &&
 		slices.Equal(next.Spec.SourceRanges, c.Spec.SourceRanges)
 	if !isSame && m.present.CheckSpecs(m.check, PutCluster{Cluster: next}) == nil {
 		*c = next

@@ -119,7 +119,7 @@ func levelOfSetting(key, value string) int {
 	var all map[string]model.TeamLimits
 	_ = json.Unmarshal([]byte(value), &all) // validated by the API
 	for _, limits := range all {
-		if limits.HasQuotas() {
+		if limits.HasQuotas() || len(limits.Classes) > 0 {
 			return 2
 		}
 	}
@@ -164,11 +164,16 @@ func checkLimits(txn *memdb.Txn, next *model.Cluster, earlier ...model.Cluster) 
 	if err := limits.Check(next, before, after); err != nil {
 		return err
 	}
-	lost := get[model.Reservation](txn, reservationsTable, next.Name)
-	if lost != nil && lost.Port != 0 && lost.IsFor(next) {
-		return nil // it is being recovered, and may have been over a quota before
+	if state.AwaitsRecovery(next) {
+		return nil // it may have been over a quota before
 	}
 	return limits.CheckQuotas(next, before, after)
+}
+
+// AwaitsRecovery reports whether c is a lost cluster for which pgctl system recover has reserved the name.
+func (s *State) AwaitsRecovery(c *model.Cluster) bool {
+	lost := get[model.Reservation](s.txn, reservationsTable, c.Name)
+	return lost != nil && lost.Port != 0 && lost.IsFor(c)
 }
 
 // checkHostAllowed refuses to place an instance of c on a host that its team may not use.

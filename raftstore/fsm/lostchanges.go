@@ -266,6 +266,7 @@ func (v *comparison) compareInstances(cluster string) {
 
 func (v *comparison) compareSettings() {
 	compareRows(v, settingsTable, func(s *Setting) (string, uint64) { return "setting " + s.Key, s.Revision })
+	compareRows(v, classesTable, func(c *model.Class) (string, uint64) { return "class " + c.Name, c.Revision })
 
 	compareRows(v, postgresTeamsTable, func(t *model.PostgresTeam) (string, uint64) {
 		return "PostgresTeam " + t.Name, 0

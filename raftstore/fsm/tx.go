@@ -71,7 +71,7 @@ var tables = []*table{
 	caTable, certificatesTable, keyringTable, sealedKeysTable, virtualIPPoolsTable, reservationsTable, namedSecretsTable,
 	teamsTable, postgresTeamsTable, gitSyncsTable, rolloutsTable, operationsTable, seriesTable,
 	safeguardsTable, revokedTokensTable, secretKeyTable, webhooksTable, disksTable, repositoriesTable,
-	tenuresTable, revertsTable, approvalsTable, levelsTable,
+	tenuresTable, revertsTable, approvalsTable, levelsTable, classesTable, fleetRolloutsTable,
 }
 
 func newDB() *memdb.MemDB {

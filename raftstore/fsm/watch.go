@@ -20,6 +20,9 @@ const (
 	RevertsTopic  Topic = "reverts"  // a revert of the store was recorded or dismissed
 	KitTopic      Topic = "kit"      // SetKit was applied
 
+	ClassesTopic       Topic = "classes"       // a class was stored or deleted
+	FleetRolloutsTopic Topic = "fleetrollouts" // PutFleetRollout was applied
+
 	CertificatesTopic Topic = "certificates" // a certificate was revoked
 	BackupsTopic      Topic = "backups"      // SetBackups was applied
 	HistoryTopic      Topic = "history"      // an earlier series of a cluster was added, changed or removed

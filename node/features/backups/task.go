@@ -446,6 +446,7 @@ func (t *attempt) create(
 	if others := stored.OtherRepository(t.repository.Name).State.Backups; len(others) > 0 {
 		request.After = others[len(others)-1].ID
 	}
+	stored.Status.Inherited = nil // the repository has no classes, so the manifest needs their values
 	request.Manifest, err = manifest.Encode(&stored)
 	if err != nil {
 		return result, err

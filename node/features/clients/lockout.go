@@ -50,6 +50,7 @@ func (a access) mayNarrow(next access) bool {
 		return false
 	}
 	return next.deleted || next.stopped || (a.pooler && !next.pooler) || (a.replicaPooler && !next.replicaPooler) ||
+		!slices.Equal(a.spec.AddedHBA, next.spec.AddedHBA) ||
 		!slices.Equal(a.hba, next.hba) || !includes(next.sourceRanges, a.sourceRanges) ||
 		!includes(a.noLogin, next.noLogin) || len(next.newPasswords) > 0 || len(a.withdrawnBy(next)) > 0 ||
 		len(a.loweredBy(next)) > 0 || len(a.removedBy(next)) > 0
@@ -185,7 +186,8 @@ type gate struct {
 
 func (a access) gate(members []string) gate {
 	// The parser of manifests has refused what these would.
-	postgres, _ := config.Settings{Members: members, SourceRanges: a.sourceRanges, HBA: a.hba}.Admission()
+	settings := config.Settings{Members: members, SourceRanges: a.sourceRanges, HBA: a.hba, AddedHBA: a.spec.AddedHBA}
+	postgres, _ := settings.Admission()
 	pgbouncer, _ := config.Settings{Members: members, SourceRanges: a.sourceRanges}.Admission()
 	return gate{access: a, postgres: postgres, pgbouncer: pgbouncer}
 }
@@ -227,7 +229,7 @@ func (g gate) refusal(c api.Client) string {
 		return causeUncertain
 	case g.postgres.Admits(encrypted) == hba.Yes:
 		return "because they do not use TLS"
-	case len(g.hba) == 0:
+	case len(g.spec.UserHBA()) == 0:
 		return outsideRanges
 	case c.Route.Pooled():
 		return "because pg_hba refuses their pooler"

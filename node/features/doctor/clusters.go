@@ -118,6 +118,7 @@ func (v *view) placementProblem(c cluster) (message, fix string) {
 
 func accessProblem(c cluster) (message, fix string) {
 	switch {
+	case hba.ParseValid(c.Spec.AddedHBA).AdmitsRemote():
 	case len(c.Spec.HBA) == 0 && len(c.Spec.SourceRanges) == 0:
 		return "only the cluster's own hosts may connect", "set spec.allowedSourceRanges"
 	case len(c.Spec.HBA) > 0 && !hba.ParseValid(c.Spec.HBA).AdmitsRemote() &&

@@ -28,6 +28,7 @@ type Declaration struct {
 	fetch.File
 	Clusters []string
 	Teams    []string
+	Classes  []model.Class
 	Settings bool // it is an OperatorConfiguration, whose keys have not been checked
 	Secrets  bool // it has objects of kind Secret, which are never synchronized
 	Warnings []string
@@ -38,7 +39,7 @@ type Declaration struct {
 
 // IsEmpty reports whether the file has only Kubernetes objects that do not concern pgctl.
 func (d *Declaration) IsEmpty() bool {
-	return d.Err == nil && len(d.Clusters)+len(d.Teams) == 0 && !d.Settings && !d.Secrets
+	return d.Err == nil && len(d.Clusters)+len(d.Teams)+len(d.Classes) == 0 && !d.Settings && !d.Secrets
 }
 
 // Inspect parses files. Each of two files that declare the same object gets an error. It fails only if there are too
@@ -82,6 +83,9 @@ func (d *Declaration) objects() (all []string) {
 	for _, name := range d.Teams {
 		all = append(all, KindTeam+" "+name)
 	}
+	for _, class := range d.Classes {
+		all = append(all, "class "+class.Name)
+	}
 	if d.Settings {
 		all = append(all, "an "+KindSettings)
 	}
@@ -104,6 +108,14 @@ func (d *Declaration) parse() error {
 		for _, t := range teams {
 			d.Teams = append(d.Teams, t.Name)
 		}
+	}
+
+	if slices.Contains(kinds, manifest.KindClass) {
+		classes, err := manifest.ParseClasses(d.Path, d.Data)
+		if err != nil {
+			return err
+		}
+		d.Classes = classes
 	}
 
 	if !slices.Contains(kinds, "postgresql") {

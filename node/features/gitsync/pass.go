@@ -1,8 +1,10 @@
 package gitsync
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -35,6 +37,8 @@ type pass struct {
 	commit string
 
 	planner *model.Caller // plans the clusters instead of the source, if it is set; only in a dry run
+	classes []model.Class // that the commit declares; they may not be stored yet when their members are planned
+	urgent  []string      // clusters that wait for no wave
 }
 
 // step is a difference between a file and the installation, and the request that removes it.
@@ -42,8 +46,9 @@ type step struct {
 	description string
 	do          func(context.Context) error
 
-	takeOver   bool // it changes the source of a cluster
-	rolledBack bool // PostgreSQL did not start with the parameters of the cluster's last change
+	changes    string // the existing cluster whose spec it changes, if any
+	takeOver   bool   // it changes the source of a cluster
+	rolledBack bool   // PostgreSQL did not start with the parameters of the cluster's last change
 }
 
 func (p *pass) claim() api.Claim {
@@ -72,12 +77,27 @@ func (p *pass) write(ctx context.Context, do func(context.Context) error) error 
 // apply synchronizes the files and prunes. files are the initial results for declared.
 func (p *pass) apply(ctx context.Context, declared []Declaration, files []model.GitFile) model.GitStatus {
 	status := model.GitStatus{Revision: p.sync.Revision, Commit: p.commit, Files: slices.Clone(files)}
-	for _, settings := range []bool{true, false} { // settings go first, because they provide defaults for clusters
+	for i := range declared {
+		if declared[i].Settings { // first, because they provide defaults for clusters, and the waves
+			p.syncFile(p.as(ctx, files[i].Path), &declared[i], &status.Files[i])
+		}
+		if p.sync.Config.Role == model.Admin {
+			p.classes = append(p.classes, declared[i].Classes...)
+		}
+	}
+	rolloutErr := p.beginRollout(ctx, declared, files)
+	for _, hasClasses := range []bool{true, false} { // classes precede their members
 		for i := range declared {
-			if declared[i].Settings == settings {
-				p.syncFile(p.as(ctx, files[i].Path), &declared[i], &status.Files[i])
+			if d := &declared[i]; !d.Settings && (len(d.Classes) > 0) == hasClasses && rolloutErr == nil {
+				p.syncFile(p.as(ctx, files[i].Path), d, &status.Files[i])
 			}
 		}
+	}
+	if rolloutErr != nil { // the files stay pending
+		status.State = model.GitFailed
+		status.Error = printable(rolloutErr.Error())
+		status.Teams = p.sync.Status.Teams
+		return status
 	}
 
 	view := pruneView{sync: p.sync, declared: declared, files: status.Files}
@@ -148,12 +168,14 @@ func (p *pass) syncFile(ctx context.Context, d *Declaration, f *model.GitFile) {
 	}
 
 	steps, err := p.plan(ctx, d)
-	var planned, left []string
+	var planned, left, held []string
 	for _, s := range steps {
 		switch {
 		case err != nil:
 		case !p.mayTake(s, f):
 			left = append(left, s.description)
+		case p.holds(s.changes):
+			held = append(held, s.changes)
 		case p.writes == nil:
 			planned = append(planned, s.description)
 		default:
@@ -168,7 +190,12 @@ func (p *pass) syncFile(ctx context.Context, d *Declaration, f *model.GitFile) {
 
 	f.Clusters = d.Clusters
 	f.Teams = d.Teams
+	f.Held = held
 	switch {
+	case len(held) > 0:
+		f.State = model.GitWaiting
+		f.Message = strings.Join(held, ", ") + ": see pgctl rollout list"
+		return
 	case len(planned) > 0:
 		f.State = model.GitPending
 		f.Message = strings.Join(planned, "\n")
@@ -204,8 +231,8 @@ func (p *pass) plan(ctx context.Context, d *Declaration) (steps []step, err erro
 	case d.Secrets:
 		return nil, model.Errorf(model.CodeRefused, "objects of kind Secret are not synchronized").
 			WithHint("remove them from the repository, and store them with pgctl secret set")
-	case (d.Settings || len(d.Teams) > 0) && p.sync.Config.Role != model.Admin:
-		return nil, model.Errorf(model.CodeUnauthorized, "teams and settings need a git source with role admin")
+	case (d.Settings || len(d.Teams)+len(d.Classes) > 0) && p.sync.Config.Role != model.Admin:
+		return nil, model.Errorf(model.CodeUnauthorized, "teams, classes and settings need a git source with role admin")
 	case d.Settings:
 		return p.planSettings(ctx, d)
 	case len(d.Teams) > 0:
@@ -215,8 +242,41 @@ func (p *pass) plan(ctx context.Context, d *Declaration) (steps []step, err erro
 		}
 	}
 
-	more, err := p.planClusters(ctx, d)
-	return append(steps, more...), err
+	ofClasses, err := p.planClasses(ctx, d)
+	if err != nil {
+		return nil, err
+	}
+	ofClusters, err := p.planClusters(ctx, d)
+	return slices.Concat(steps, ofClasses, ofClusters), err
+}
+
+func (p *pass) planClasses(ctx context.Context, d *Declaration) ([]step, error) {
+	if len(d.Classes) == 0 {
+		return nil, nil
+	}
+	plan, err := p.api.ApplyClasses(client.DryRun(ctx), d.Data)
+	if err != nil {
+		return nil, err
+	}
+
+	var differences []string
+	for _, class := range plan.Classes {
+		switch class.Action {
+		case api.ActionCreate:
+			differences = append(differences, "class "+class.Name+" does not exist")
+		case api.ActionChange:
+			differences = append(differences, fmt.Sprintf("class %s differs in %s, for %d clusters",
+				class.Name, cmp.Or(paths(class.Changes), "its members"), len(class.Members)))
+		case api.ActionNone:
+		}
+	}
+	if len(differences) == 0 {
+		return nil, nil
+	}
+	return []step{{description: strings.Join(differences, "\n"), do: func(ctx context.Context) error {
+		_, err := p.api.ApplyClasses(ctx, d.Data)
+		return err
+	}}}, nil
 }
 
 func (p *pass) planSettings(ctx context.Context, d *Declaration) ([]step, error) {
@@ -296,7 +356,11 @@ func (p *pass) planCluster(ctx context.Context, name, path string, text []byte) 
 	if p.planner != nil {
 		ctx = server.WithCaller(ctx, *p.planner, path)
 	}
-	result, err := p.api.ApplyAs(ctx, p.claim(), path, text, true)
+	withClasses, err := manifest.WithClasses(text, p.classes)
+	if err != nil {
+		return step{}, err
+	}
+	result, err := p.api.ApplyAs(ctx, p.claim(), path, withClasses, true)
 	if err != nil {
 		return step{}, err
 	}
@@ -310,6 +374,9 @@ func (p *pass) planCluster(ctx context.Context, name, path string, text []byte) 
 	default:
 		s.description += " differs in " + paths(plan.Changes)
 		s.takeOver = current.Source != p.claim().Source
+		if !s.takeOver {
+			s.changes = name
+		}
 		s.rolledBack = current.Status.Rollback != nil
 		if s.rolledBack {
 			s.description += "; " + current.Status.Rollback.Summary()

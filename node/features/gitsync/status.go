@@ -60,7 +60,7 @@ func summarize(s *model.GitStatus) {
 	}
 
 	s.State = model.GitSynced
-	for _, state := range []model.GitState{model.GitDrifted, model.GitPending, model.GitFailed} {
+	for _, state := range []model.GitState{model.GitDrifted, model.GitWaiting, model.GitPending, model.GitFailed} {
 		if seen[state] {
 			s.State = state
 		}

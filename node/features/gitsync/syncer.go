@@ -60,7 +60,7 @@ func (s *Syncer) Controller() service.Controller {
 	writes := rate.NewLimiter(writeRate, writeBurst)
 	slots := share.New(maxParallel, 1)
 	return service.Controller{
-		Name: "git-sync", Keys: sources, Topics: []fsm.Topic{fsm.GitTopic},
+		Name: "git-sync", Keys: sources, Topics: []fsm.Topic{fsm.GitTopic, fsm.FleetRolloutsTopic},
 		New: func(key service.Key) service.Step {
 			p := &progress{}
 			return func(ctx context.Context) (time.Duration, error) {
@@ -83,7 +83,7 @@ func (s *Syncer) Controller() service.Controller {
 func sources(state *fsm.State) service.Keys {
 	keys := service.Keys{}
 	for source := range state.GitSyncs() {
-		keys[service.Key{Name: source.Config.Name}] = source.Revision
+		keys[service.Key{Name: source.Config.Name}] = source.Revision<<16 + releasedClusters(state, source.Config.Name)
 	}
 	return keys
 }
@@ -149,7 +149,7 @@ func (s *Syncer) check(ctx context.Context, name string, p *progress, writes *ra
 // changedSince reports whether anything that a source compares with its files has changed after index.
 func changedSince(state *fsm.State, index uint64) bool {
 	return slices.ContainsFunc([]fsm.Topic{
-		fsm.ClustersTopic, fsm.SettingsTopic, fsm.TeamsTopic, fsm.GitTopic,
+		fsm.ClustersTopic, fsm.SettingsTopic, fsm.TeamsTopic, fsm.GitTopic, fsm.ClassesTopic, fsm.FleetRolloutsTopic,
 	}, func(t fsm.Topic) bool { return state.Changed(t) > index })
 }
 

@@ -27,7 +27,7 @@ func versionOf(state *fsm.State) string {
 	fmt.Fprintln(sum, state.Changed(fsm.ClustersTopic), state.Changed(fsm.SettingsTopic),
 		state.Changed(fsm.SecretsTopic), state.Changed(fsm.TeamsTopic), state.Changed(fsm.HistoryTopic),
 		slices.Collect(state.VirtualIPPools()), gitSources(state), state.Changed(fsm.CertificatesTopic),
-		state.SecretKeyID(), len(state.Outdated()) > 0)
+		provenClasses(state), state.SecretKeyID(), len(state.Outdated()) > 0)
 
 	var archived time.Time
 	isEmpty := true
@@ -58,10 +58,27 @@ func gitSources(state *fsm.State) (all []model.GitConfig) {
 	return all
 }
 
+// provenClasses leaves out the changes that are still being rolled out, since a recovery gives them to all members at
+// once. A longer retention stays, or backups would be deleted.
+func provenClasses(state *fsm.State) (all []model.Class) {
+	for class := range state.Classes() {
+		if r, isRolling := state.UnfinishedRollout(model.FleetClass, class.Name); isRolling && r.Before != nil {
+			latest := class.Spec.Retention
+			class.Spec = *r.Before
+			if class.Spec.Retention.MayExpireMore(latest) {
+				class.Spec.Retention = latest
+			}
+		}
+		all = append(all, class)
+	}
+	return all
+}
+
 func export(cipher secrets.Cipher, state *fsm.State) (out recovery.Installation, err error) {
 	out = recovery.Installation{
 		Settings: map[string]string{}, PostgresTeams: slices.Collect(state.PostgresTeams()), Series: exportSeries(state),
 		VirtualIPPools: slices.Collect(state.VirtualIPPools()), GitSources: gitSources(state), Revoked: state.Revocations(),
+		Classes: provenClasses(state),
 	}
 
 	for s := range state.Settings() {

@@ -168,6 +168,9 @@ func (s exporter) addInstallation(b *batch, statuses []api.ClusterStatus) {
 				flag(status.Health == level), l.with("health", string(level)))
 		}
 
+		if class := cluster.Spec.Class; class != "" {
+			b.gauge("cluster_class", "1, with the class of the cluster, for joins.", 1, l.with("class", class))
+		}
 		addProblems(b, status.Problems, l)
 		addRisks(b, state, &cluster, risks, l)
 		addBackups(b, cluster.Repository(model.FirstRepository), status.Windows, l)

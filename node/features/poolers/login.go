@@ -45,7 +45,7 @@ func (w *worker) checkLogin(ctx context.Context) (again time.Duration, _ error) 
 	}
 
 	databases := []string{"postgres"}
-	if len(cluster.Spec.HBA) > 0 { // the rules may admit the pooler only to some, so each failure moves on to the next
+	if len(cluster.Spec.UserHBA()) > 0 { // they may admit the pooler only to some, so each failure moves on to the next
 		databases = append(databases, slices.Sorted(maps.Keys(cluster.Spec.AllDatabases()))...)
 	}
 	try := func(n int) error {

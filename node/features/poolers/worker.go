@@ -176,7 +176,7 @@ func (w *worker) config(v *view, target model.Instance) pooler.Config {
 		ServerProof:  v.cluster.Spec.ServerProof(false),
 		SourceRanges: slices.Clone(v.cluster.Spec.SourceRanges),
 
-		ReachesPostgres: len(v.cluster.Spec.HBA) == 0,
+		ReachesPostgres: len(v.cluster.Spec.UserHBA()) == 0,
 	}
 	c.Spec.MaxDBConnections = w.used.limit(&v.cluster.Spec)
 	c.Spec.Instances = len(v.cluster.PoolerNeighbors(v.instances))

@@ -31,6 +31,28 @@ func equipOneHost(backend *apitest.Backend) {
 	backend.Commit(fsm.AddVirtualIPPool{Pool: pool})
 }
 
+func TestClassesAndRollouts(t *testing.T) {
+	testscope.RareCase(t)
+	backend := apitest.New(t)
+	rollout := model.FleetRollout{
+		Name: "gold-7", Work: model.FleetClass, Subject: "gold", Phase: model.FleetRunning,
+		Waves: []model.Wave{{Clusters: []string{"shop"}}},
+	}
+	backend.Commit(fsm.PutClass{Class: model.Class{Name: "gold"}}, fsm.PutClass{Class: model.Class{Name: "silver"}},
+		fsm.PutSetting{Key: "defaults.class", Value: `"silver"`}, fsm.PutFleetRollout{Rollout: rollout})
+	b := browser.Start(t)
+
+	b.Open(serve(t, backend).LaunchURL())
+	b.Click(`find("a", "Create cluster")`)
+	b.Await(`$$("[name$=class] option").map((e) => e.textContent).join() == "None,gold,silver"`)
+	b.Await(`$("[name$=class]").value == "silver"`)
+
+	b.Click(`find("a", "Operations")`)
+	b.Await(`find("td", "wave 1: 0 of 1 changed")`)
+	b.Click(`find("button", "Pause")`)
+	b.Await(`find("button", "Continue")`)
+}
+
 func TestFormOffersWhatTheHostsCanDo(t *testing.T) {
 	testscope.RareCase(t)
 	backend := apitest.New(t)

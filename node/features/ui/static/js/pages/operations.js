@@ -4,6 +4,7 @@ import { may, path, request } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { bytes, dateTime, duration, rate } from "../lib/format.js";
 import { get, poll } from "../lib/poll.js";
+import { rolloutList } from "./rollouts.js";
 
 const TONES = { pending: "neutral", running: "info", succeeded: "good", failed: "bad", canceled: "neutral" };
 
@@ -92,5 +93,6 @@ export function operationList(page, cluster) {
 
 export function operationsPage(page) {
   const list = operationList(page);
-  return { title: "Operations", view: () => [h("h1", "Operations"), list()] };
+  const rollouts = rolloutList(page);
+  return { title: "Operations", view: () => [h("h1", "Operations"), h("div.stack", rollouts(), list())] };
 }

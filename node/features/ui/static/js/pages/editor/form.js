@@ -68,8 +68,18 @@ function basics(f, draft, installation, offers) {
     ownTeams
       ? f.select({ ...team, choices: teams.map(same) })
       : f.text({ ...team, help: "Its members get access.", props: { list: "teams" } }),
+    classChoice(f, draft, installation),
     sizeChoice(draft, installation, offers),
     h("datalist", { id: "teams" }, teams.map((value) => h("option", { value }))));
+}
+
+/** @type {(f: Fields, draft: Draft, installation: Installation) => View} */
+function classChoice(f, draft, { classes }) {
+  const byDefault = draft.isNew && classes.find((c) => c.default)?.name;
+  return classes.length > 0 && f.select({
+    path: "spec.pgctl.class", label: "Class", help: "It provides what is not set here, and may fix some fields.",
+    fallback: byDefault || "none", choices: [["none", "None"], ...classes.map((c) => same(c.name))],
+  });
 }
 
 /** @type {(draft: Draft, installation: Installation, offers: Offers) => View} */

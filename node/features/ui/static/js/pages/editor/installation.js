@@ -23,11 +23,12 @@ const SIZES = [
 const VOLUMES = ["10Gi", "5Gi", "2Gi", "1Gi"]; // a new cluster gets the first that fits
 
 export async function loadInstallation(page) {
-  const [{ hosts }, { hosts: rooms }, { settings }, { clusters }, caller] = await Promise.all([
+  const [{ hosts }, { hosts: rooms }, { settings }, { clusters }, { classes }, caller] = await Promise.all([
     get(page, "/hosts"),
     get(page, "/capacity"),
     get(page, "/settings"),
     get(page, "/clusters"),
+    get(page, "/classes"),
     get(page, "/login/caller"),
   ]);
   session.caller = caller;
@@ -38,6 +39,7 @@ export async function loadInstallation(page) {
     hosts: hosts.map((host) => ({ ...host, room: rooms.find((room) => room.name === host.name) })),
     ownTeams,
     teams: ownTeams ?? distinct(clusters.map((c) => c.team)),
+    classes,
     /** @type {Size[]} */
     sizes: setting("console.sizes") ?? SIZES,
     /** @type {RangePreset[]} */
