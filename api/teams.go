@@ -52,6 +52,9 @@ type TeamUsage struct {
 	UsedBytes int64 `json:"usedBytes"`
 	// Unmeasured is the number of instances that UsedBytes lacks, because they have not reported their volumes yet.
 	Unmeasured int `json:"unmeasured,omitempty"`
+	// GrowthBytes is by how much one copy of each cluster grows in a week, between its oldest backup and its newest.
+	// It counts the clusters whose backups span at least a day, and is absent if there are none.
+	GrowthBytes *int64 `json:"growthBytes,omitempty"`
 }
 
 // Quota is an amount that counts towards a limit of the setting team_limits. It exceeds a limit that was lowered later.

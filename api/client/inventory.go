@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"net/http"
 	"net/url"
 	"slices"
 
@@ -72,4 +73,14 @@ func eachPage(read func(url.Values) (next *api.InventoryPage, _ error)) error {
 		page = next
 	}
 	return nil
+}
+
+// Deviations lists how a cluster differs from its class and its manifest. It fails like Databases.
+func (c *Client) Deviations(ctx context.Context, name string) (api.Deviations, error) {
+	return get[api.Deviations](ctx, c, clusterPath(name, "/deviations"), nil)
+}
+
+// Query runs a read-only statement on the primary of a cluster. It fails with model.CodeRefused if the statement does.
+func (c *Client) Query(ctx context.Context, name string, in api.QueryRequest) (api.QueryResult, error) {
+	return call[api.QueryResult](ctx, c, request{method: http.MethodPost, path: clusterPath(name, "/query"), value: in})
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // selectingPaths are the routes that take api.SelectorParam.
-var selectingPaths = []string{"/clusters", "/status", "/operations", "/events"}
+var selectingPaths = []string{"/clusters", "/status", "/operations", "/events", "/rebalance"}
 
 type selectorKey struct{}
 

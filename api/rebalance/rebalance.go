@@ -164,7 +164,7 @@ func New(clusters []Cluster, evacuated string) Plan {
 func (c *Cluster) obstacle() string {
 	switch {
 	case c.Pinned:
-		return "it is pinned"
+		return "it is not selected"
 	case c.Status.NoHeartbeats:
 		return "its health is unknown"
 	case !c.Status.Settled():

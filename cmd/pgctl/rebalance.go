@@ -16,7 +16,7 @@ import (
 )
 
 func rebalanceCommand() *command {
-	return clientCommand(&command{
+	return selectingCommand(&command{
 		Name: "rebalance", Usage: "spread primaries evenly over the hosts, or move them out of a data center",
 		Description: withExamples(
 			"Prints a plan and, after confirmation, switches one cluster over at a time. It waits until each\n"+

@@ -74,18 +74,26 @@ func (q question[T]) put(ctx context.Context, s *session, args []string) error {
 		})
 	}
 
+	all, err := askAll(ctx, s, q.ask)
+	if err != nil {
+		return err
+	}
+	return s.print(all, func(w io.Writer) { q.printAll(w, all) })
+}
+
+// askAll is client.AskAll with its progress.
+func askAll[T any](
+	ctx context.Context, s *session, ask func(ctx context.Context, cluster string) (T, error),
+) (api.Answers[T], error) {
 	s.slowNotice.Stop()
 	s.slowNotice = startNotice(s.App.ErrWriter, "asking the clusters ...")
 	defer s.slowNotice.Stop()
 
-	all, err := client.AskAll(ctx, s.api, q.ask)
-	if err != nil {
-		return err
-	}
-	if len(all.Stopped) > 0 {
+	all, err := client.AskAll(ctx, s.api, ask)
+	if err == nil && len(all.Stopped) > 0 {
 		s.progressf("not asked, because they are stopped: %s", listCell(all.Stopped))
 	}
-	return s.print(all, func(w io.Writer) { q.printAll(w, all) })
+	return all, err
 }
 
 func (q question[T]) printAll(w io.Writer, all api.Answers[T]) {

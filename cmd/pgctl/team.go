@@ -34,7 +34,8 @@ func teamUsageCommand() *command {
 		Name: "usage", Usage: "show what each team reserves, beside its limits",
 		Description: withExamples(
 			"CPUS, MEMORY and STORAGE are what the manifests reserve, also those of stopped and deleted clusters.\n"+
-				"USED is the data and WAL of all instances. The setting team_limits has the limits.",
+				"USED is the data and WAL of all instances. WEEKLY GROWTH is that of the backups' size, from the oldest\n"+
+				"to the newest. The setting team_limits has the limits.",
 			"pgctl access team usage", "pgctl access team usage -o json"),
 		Prints: []any{api.TeamUsages{}},
 	}, showAction((*client.Client).TeamUsage, printTeamUsage))
@@ -83,7 +84,7 @@ func printTeams(s *session, out api.Teams) error {
 func printTeamUsage(s *session, out api.TeamUsages) error {
 	number := func(n int64) string { return strconv.FormatInt(n, 10) }
 	return s.print(out, func(w io.Writer) {
-		fmt.Fprintln(w, "TEAM\tCLUSTERS\tINSTANCES\tPORTS\tVIRTUAL IPS\tCPUS\tMEMORY\tSTORAGE\tUSED")
+		fmt.Fprintln(w, "TEAM\tCLUSTERS\tINSTANCES\tPORTS\tVIRTUAL IPS\tCPUS\tMEMORY\tSTORAGE\tUSED\tWEEKLY GROWTH")
 		for _, t := range out.Teams {
 			used := model.FormatBytes(t.UsedBytes)
 			if t.Unmeasured > 0 {
@@ -92,10 +93,20 @@ func printTeamUsage(s *session, out api.TeamUsages) error {
 			rowf(w, "%s\n", cells{
 				orDash(t.Team), quotaCell(t.Clusters, number), quotaCell(t.Instances, number), quotaCell(t.Ports, number),
 				quotaCell(t.VirtualIPs, number), quotaCell(t.CPU, model.FormatCPU), quotaCell(t.Memory, model.FormatBytes),
-				quotaCell(t.Storage, model.FormatBytes), used,
+				quotaCell(t.Storage, model.FormatBytes), used, growthCell(t.GrowthBytes),
 			})
 		}
 	})
+}
+
+func growthCell(bytes *int64) string {
+	switch {
+	case bytes == nil:
+		return unknownCell
+	case *bytes < 0:
+		return "-" + model.FormatBytes(-*bytes)
+	}
+	return "+" + model.FormatBytes(*bytes)
 }
 
 func quotaCell(q api.Quota, format func(int64) string) string {

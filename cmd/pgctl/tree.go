@@ -60,9 +60,9 @@ func group(name, usage string, commands ...*command) *command {
 }
 
 func clusterGroup() *command {
-	return group("cluster", "edit, reload, undelete, advise, compare; pause failover; slots and leftovers",
+	return group("cluster", "edit, reload, undelete, advise, query, compare; pause failover; slots and more",
 		editCommand(), pauseCommand(), resumeCommand(), reloadCommand(), undeleteCommand(), adviseCommand(),
-		compareCommand(), slotGroup(), leftoverGroup())
+		queryCommand(), deviationsCommand(), compareCommand(), slotGroup(), leftoverGroup())
 }
 
 func instanceGroup() *command {

@@ -58,7 +58,7 @@ func TestTotalLoss(t *testing.T) {
 	}
 	waitForResult(t, dsn(t, "ledger"), countNumbers, "200 up to 200")
 	waitForResult(t, dsn(t, "loaded"), countNumbers, "100 up to 100")
-	waitForResult(t, dsn(t, "loaded"), "show lock_timeout", "7s")
+	waitForResult(t, dsn(t, "loaded"), settingSQL("lock_timeout"), "7s")
 	wantOutput(t, mustRun(t, "backup", "list", "ledger"), backups[0].ID, backups[1].ID)
 	wantOutput(t, mustRun(t, "clone", "ledger", "old", "--to-time", earlier, "--dry-run"), backups[0].ID)
 	s.waitIdle("ledger", 1)

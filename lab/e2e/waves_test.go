@@ -71,7 +71,7 @@ func TestWavesOnRealServers(t *testing.T) {
 	apply(t, strings.Join([]string{goldClass("lock_timeout: 9s"), manifest("first", 3, member), manifest("second", 1, member)},
 		"---\n"))
 	waitHealthy(t, "first", 2)
-	waitForResult(t, dsn(t, "first"), "show lock_timeout", "9s")
+	waitForResult(t, dsn(t, "first"), settingSQL("lock_timeout"), "9s")
 	const rules = "select count(*) from pg_hba_file_rules where user_name = '{intruder}'"
 	wantOutput(t, mustRun(t, "psql", "first", "-U", "postgres", "--", "-Atc", rules), "1")
 	w := startPatientWriter(t, dsn(t, "first"))
@@ -80,8 +80,8 @@ func TestWavesOnRealServers(t *testing.T) {
 	mustRun(t, "system", "setting", "set", "rollout.wait", "45s")
 	changeGold(t, "lock_timeout: 9s, track_activity_query_size: 2048")
 	waitForRollout(t, "gold", waitTimeout, func(r model.FleetRollout) bool { return len(r.Waves[0].Changed) == 1 })
-	waitForResult(t, dsn(t, "first"), "show track_activity_query_size", "2kB")
-	waitForResult(t, dsn(t, "second"), "show track_activity_query_size", "1kB")
+	waitForResult(t, dsn(t, "first"), settingSQL("track_activity_query_size"), "2kB")
+	waitForResult(t, dsn(t, "second"), settingSQL("track_activity_query_size"), "1kB")
 
 	primary, host := primaryOf(t, "first")
 	killHost(t, host)
@@ -94,16 +94,16 @@ func TestWavesOnRealServers(t *testing.T) {
 	killHost(t, raftLeader(t))
 	mustRun(t, "dev", "up")
 	waitForRollout(t, "gold", 5*time.Minute, inPhase(model.FleetDone))
-	waitForResult(t, dsn(t, "second"), "show track_activity_query_size", "2kB")
+	waitForResult(t, dsn(t, "second"), settingSQL("track_activity_query_size"), "2kB")
 
 	mustRun(t, "system", "setting", "set", "rollout.wait", "5m")
 	changeGold(t, "lock_timeout: 9s, track_activity_query_size: 2048, idle_in_transaction_session_timeout: 30")
 	waitForRollout(t, "gold", 6*time.Minute, inPhase(model.FleetHalted))
 	wantOutput(t, mustRun(t, "rollout", "show", "gold"), "first: the server ends")
-	waitForResult(t, dsn(t, "second"), "show idle_in_transaction_session_timeout", "0")
+	waitForResult(t, dsn(t, "second"), settingSQL("idle_in_transaction_session_timeout"), "0")
 
 	mustRun(t, "rollout", "revert", "gold")
-	waitForResult(t, dsn(t, "first"), "show idle_in_transaction_session_timeout", "0")
+	waitForResult(t, dsn(t, "first"), settingSQL("idle_in_transaction_session_timeout"), "0")
 	checkNoDataLoss(t, w)
 }
 
@@ -159,3 +159,5 @@ func TestCommitRollsOutInWaves(t *testing.T) {
 	want("8MB 8MB 8MB")
 	wantOutput(t, mustRun(t, "manifest", "git", "run", "infra"), "synced")
 }
+
+func settingSQL(name string) string { return "select current_setting('" + name + "')" }

@@ -138,6 +138,7 @@ func (h *handlers) crossClusterRoutes() []server.Route {
 				"now=true: include clusters outside their maintenance window",
 				"evacuate: plan as if the setting evacuated_data_center named this data center",
 				"endEvacuation=true: plan as if that setting were unset",
+				server.SelectorDoc,
 			},
 		}},
 		{Method: "POST", Path: "/apply", Role: model.Viewer, Handler: h.apply, Scope: server.ScopeHandler, Doc: server.Doc{

@@ -291,9 +291,19 @@ func (h *handlers) planRebalance(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 
+	selection, err := server.Select(w, r, view)
+	if err != nil {
+		return err
+	}
+	if selection.IsNarrowed() && r.URL.Query().Has("evacuate") {
+		return model.Invalid("evacuate", "applies to all clusters, so it cannot be combined with a selection")
+	}
+
 	var clusters []rebalance.Cluster
 	for c := range view.Clusters() {
-		clusters = append(clusters, h.reporter().rebalanceInput(view.State, c, now))
+		input := h.reporter().rebalanceInput(view.State, c, now)
+		input.Pinned = !selection.Selects(c.Name) // it still counts on its host
+		clusters = append(clusters, input)
 	}
 	plan := rebalance.Examined(clusters, evacuated, func(c *model.Cluster) model.UnloggedTables {
 		return h.Controller.UnloggedTables(r.Context(), c)

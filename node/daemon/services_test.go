@@ -22,7 +22,7 @@ func TestWhoMayCallPeerMethods(t *testing.T) {
 		},
 		peer.ServersOnly: {
 			"advice.facts", "applications.inventory-page", "applications.lost", "applications.preview",
-			"applications.recreate",
+			"applications.recreate", "applications.facts", "applications.query",
 			"changes.sessions", "check-hosts", "check-link", "checkpoint", "confirm-target",
 			"initdb-options", "inspect-source", "installation",
 			"instance-stopped", "leftovers.list", "leftovers.remove", "logs.read", "maintenance", "mark-repository",

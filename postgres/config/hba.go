@@ -17,6 +17,12 @@ const (
 	ApplyRole      = "pgctl_apply"      // on a subscriber: owns the subscriptions, and has no password
 )
 
+// queryLines admit QueryRole from the daemon, and keep the user's lines from admitting it from elsewhere.
+var queryLines = []string{
+	"local all " + QueryRole + " peer map=" + identMap,
+	"host all " + QueryRole + " all reject",
+}
+
 // hba renders pg_hba.conf. A closed instance admits only the agent and members; an open one adds the user's
 // lines. The first match wins, so those lines cannot grant access to pgctl's roles.
 func (s Settings) hba() (string, error) {
@@ -62,7 +68,7 @@ func (s Settings) hba() (string, error) {
 
 	lines = append(lines, migration...)
 	if s.Open && !s.fenced() {
-		lines = slices.Concat(lines, subscribers, s.Shortage.hbaLines(), user)
+		lines = slices.Concat(lines, queryLines, subscribers, s.Shortage.hbaLines(), user)
 	}
 	lines = append(lines, "local all,replication all reject", "host all,replication all all reject")
 	if s.TryRules && !s.Open { // they are parsed, but no connection gets this far

@@ -10,7 +10,7 @@ import (
 	"github.com/pgctl/pgctl/postgres/hba"
 )
 
-// identMap is the pg_ident map from the daemon's OS users to AgentRole and RescueRole.
+// identMap is the pg_ident map from the daemon's OS users to AgentRole, RescueRole and QueryRole.
 const identMap = "pgctl"
 
 // AgentMapping returns the line of pg_ident.conf that admits an OS user as AgentRole or RescueRole.
@@ -28,7 +28,7 @@ func (s Settings) ident() (string, error) {
 
 	text := "# Written by pgctl; changes here are overwritten.\n"
 	for _, u := range users {
-		for _, role := range []string{AgentRole, RescueRole} {
+		for _, role := range []string{AgentRole, RescueRole, QueryRole} {
 			text += AgentMapping(u, role)
 		}
 	}

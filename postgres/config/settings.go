@@ -14,6 +14,7 @@ import (
 const (
 	AgentRole       = "pgctl"             // superuser of the agents, over the local socket only
 	RescueRole      = "pgctl_rescue"      // stands in for AgentRole while SQL has locked that one out
+	QueryRole       = "pgctl_query"       // has only pg_monitor, and exists during pgctl cluster query
 	ReplicationRole = "pgctl_replication" // members stream and rewind as this role, over TLS only
 )
 

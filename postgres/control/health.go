@@ -170,6 +170,25 @@ var localConfig = sync.OnceValues(func() (*pgx.ConnConfig, error) {
 // dial connects to the local socket as the agent. If SQL has locked config.AgentRole out, it uses config.RescueRole:
 // the change reaches every standby, and none could be promoted without a session.
 func (h *Handle) dial(ctx context.Context, database string, profile session.Profile) (*pgx.Conn, error) {
+	cfg, err := h.localLogin(config.AgentRole, database)
+	if err != nil {
+		return nil, err
+	}
+
+	conn, err := session.Open(ctx, cfg, profile)
+	if !needsRescue(err) {
+		return conn, err
+	}
+
+	cfg.User = config.RescueRole
+	if conn, rescueErr := session.Open(ctx, cfg, profile); !needsRescue(rescueErr) {
+		return conn, rescueErr
+	}
+	return nil, err
+}
+
+// localLogin returns how the daemon logs in as one of its roles.
+func (h *Handle) localLogin(role, database string) (*pgx.ConnConfig, error) {
 	cfg, err := localConfig()
 	if err != nil {
 		return nil, fmt.Errorf("configure connection to %s: %w", h.Name, err)
@@ -182,21 +201,11 @@ func (h *Handle) dial(ctx context.Context, database string, profile session.Prof
 	if h.User != 0 {
 		cfg.DialFunc = func(ctx context.Context, _, path string) (net.Conn, error) { return process.DialSocket(ctx, path) }
 	}
-	cfg.User = config.AgentRole
+	cfg.User = role
 	cfg.Password = ""
 	cfg.Fallbacks = nil
 	cfg.DefaultQueryExecMode = pgx.QueryExecModeSimpleProtocol // WAL senders support only this protocol
-
-	conn, err := session.Open(ctx, cfg, profile)
-	if !needsRescue(err) {
-		return conn, err
-	}
-
-	cfg.User = config.RescueRole
-	if conn, rescueErr := session.Open(ctx, cfg, profile); !needsRescue(rescueErr) {
-		return conn, rescueErr
-	}
-	return nil, err
+	return cfg, nil
 }
 
 // dialUpstream connects to database postgres on another instance as the replication role.

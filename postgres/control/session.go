@@ -3,6 +3,7 @@ package control
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/session"
 )
 
@@ -50,6 +52,19 @@ func (h *Handle) OpenForRows(
 	ctx context.Context, name, database string, extra session.Settings, maxRow int,
 ) (*pgx.Conn, error) {
 	return h.openProfile(ctx, database, session.Agent(name, h.Version.Major).With(extra).ForRows(maxRow))
+}
+
+// OpenForQuery logs in as config.QueryRole, which must exist. Statements time out after timeout, and wait no longer than
+// a second for a lock.
+func (h *Handle) OpenForQuery(ctx context.Context, database string, timeout time.Duration) (*pgx.Conn, error) {
+	cfg, err := h.localLogin(config.QueryRole, database)
+	if err != nil {
+		return nil, err
+	}
+	return session.Open(ctx, cfg, session.Outside("pgctl-query").With(session.Settings{
+		"statement_timeout": fmt.Sprint(timeout.Milliseconds()), "lock_timeout": "1s",
+		"search_path": "pg_catalog, public", // where extensions such as pg_stat_statements are
+	}))
 }
 
 // openProfile connects over the Unix socket and verifies that it reached this instance's data directory.

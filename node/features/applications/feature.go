@@ -29,33 +29,42 @@ import (
 const (
 	methodInventory = "applications.inventory-page"
 	methodPreview   = "applications.preview"
+	methodFacts     = "applications.facts"
+	methodQuery     = "applications.query"
 	methodLost      = "applications.lost"
 	methodRecreate  = "applications.recreate"
 
 	inventoryTimeout = baseTime + maxDatabases*timePerDatabase + time.Second
 	previewTimeout   = 5 * time.Second
-	maxRequests      = 4 // at once on a host, of lists and of plans; each cluster has one of either at a time
+	maxRequests      = 4 // at once on a host, of lists, plans and queries; each cluster has one of each at a time
 )
 
 type service struct {
 	feature.Env
 	clients *clients.Registry
 
-	lists, plans *share.Slots // apart, since a list can take longer than a plan waits
+	lists, plans, queries *share.Slots // apart, since a list or a query can take longer than a plan waits
 }
 
 // New returns the feature.
 func New(env feature.Env, recent *clients.Registry) feature.Feature {
-	s := service{Env: env, clients: recent, lists: share.New(maxRequests, 1), plans: share.New(maxRequests, 1)}
+	s := service{
+		Env: env, clients: recent,
+		lists: share.New(maxRequests, 1), plans: share.New(maxRequests, 1), queries: share.New(maxRequests, 1),
+	}
 	lost := &losses{}
 	return feature.Feature{
 		Routes: []server.Route{
 			s.route("databases", "getDatabases", api.Databases{}, func(i inventory) any { return i.Databases }),
 			s.route("roles", "getRoles", api.Roles{}, func(i inventory) any { return i.Roles }),
+			s.deviationsRoute(),
+			s.queryRoute(),
 		},
 		Methods: map[string]peer.Method{
 			methodInventory: peer.Handle(peer.ServersOnly, s.serveInventory),
 			methodPreview:   peer.Handle(peer.ServersOnly, s.servePreview),
+			methodFacts:     peer.Handle(peer.ServersOnly, s.serveFacts),
+			methodQuery:     peer.Handle(peer.ServersOnly, s.serveQuery),
 			methodLost:      peer.Handle(peer.ServersOnly, s.serveLost),
 			methodRecreate:  peer.Handle(peer.ServersOnly, s.serveRecreate),
 		},

@@ -93,6 +93,8 @@ func newProblemTracker(log []model.Event) *problemTracker {
 	return t
 }
 
+func (t *problemTracker) isAnnounced(id identity) bool { return t.announced[id] != "" }
+
 func (t *problemTracker) remember(e model.Event) {
 	switch e.Kind {
 	case model.EventProblemBegan:
@@ -170,6 +172,9 @@ func ended(status api.ClusterStatus, id identity) model.Event {
 	problem := string(id.code)
 	if id.subject != "" {
 		problem += " of " + id.subject
+	}
+	if id.code == CodeShared {
+		problem = "the problem of many clusters with " + id.subject
 	}
 	whole := "cluster"
 	if status.Name == "" {

@@ -4,17 +4,20 @@ package problems
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/node/backend"
 	"github.com/pgctl/pgctl/node/feature"
+	"github.com/pgctl/pgctl/node/health"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/raftstore/fsm"
 )
 
 // New returns the feature.
 func New(env feature.Env, reporter backend.Reporter) feature.Feature {
+	suffering := &sufferers{byCluster: map[string]sufferer{}}
 	controller := service.Controller{
 		Name:    "problem-events",
 		Topics:  []fsm.Topic{fsm.ClustersTopic},
@@ -22,11 +25,20 @@ func New(env feature.Env, reporter backend.Reporter) feature.Feature {
 		Workers: 1, // the loss of a host must not flood Raft while failovers need it
 		Keys:    subjects,
 		New: func(key service.Key) service.Step {
-			check := func(state *fsm.State) (api.ClusterStatus, bool) { return statusOf(reporter, state, key.Cluster) }
-			return (&announcer{store: env.Store, cluster: key.Cluster, check: check}).step
+			a := &announcer{store: env.Store, cluster: key.Cluster}
+			a.check = func(state *fsm.State) (api.ClusterStatus, bool) {
+				if key.Cluster == "" {
+					return checkInstallation(reporter, state, suffering, a.tracker), true
+				}
+				return checkCluster(reporter, state, suffering, key.Cluster)
+			}
+			return a.step
 		},
 	}
-	return feature.Feature{LeaderControllers: []service.Controller{controller}}
+	return feature.Feature{
+		LeaderControllers: []service.Controller{controller},
+		Health:            []health.Rules{{Owner: "problems", Problems: catalog}},
+	}
 }
 
 // subjects returns a key for each cluster, and the zero key for the installation.
@@ -38,18 +50,26 @@ func subjects(state *fsm.State) service.Keys {
 	return keys
 }
 
-// statusOf returns the status of a cluster, or false if it does not exist. Without a name, it returns the health and
-// the problems of the installation.
-func statusOf(reporter backend.Reporter, state *fsm.State, name string) (api.ClusterStatus, bool) {
-	if name == "" {
-		status := reporter.InstallationStatus(state)
-		noHeartbeats := len(reporter.HostStatus()) == 0
-		return api.ClusterStatus{Health: status.Health, Problems: status.Problems, NoHeartbeats: noHeartbeats}, true
+// checkInstallation returns its health and its problems, with those that many clusters share.
+func checkInstallation(reporter backend.Reporter, state *fsm.State, s *sufferers, t *problemTracker) api.ClusterStatus {
+	exists := func(name string) bool {
+		_, found := state.Cluster(name)
+		return found
 	}
+	status := reporter.InstallationStatus(state)
+	return api.ClusterStatus{
+		Health: status.Health, Problems: slices.Concat(status.Problems, s.shared(exists, t.isAnnounced)),
+		NoHeartbeats: len(reporter.HostStatus()) == 0,
+	}
+}
 
+// checkCluster returns the status of a cluster, or false if it does not exist.
+func checkCluster(reporter backend.Reporter, state *fsm.State, s *sufferers, name string) (api.ClusterStatus, bool) {
 	cluster, exists := state.Cluster(name)
 	if !exists {
 		return api.ClusterStatus{}, false
 	}
-	return reporter.ClusterStatus(state, &cluster), true
+	status := reporter.ClusterStatus(state, &cluster)
+	s.note(&cluster, status)
+	return status, true
 }

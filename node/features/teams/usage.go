@@ -1,9 +1,11 @@
 package teams
 
 import (
+	"cmp"
 	"iter"
 	"net/http"
 	"slices"
+	"time"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
@@ -21,6 +23,7 @@ func usageRoute(env feature.Env) server.Route {
 				teams[c.Team] = new(describeUsage(c.Team, counted[c.Team], view.State.EffectiveLimits(c.Team)))
 			}
 			addVolumes(teams[c.Team], view.State.Instances(c.Name), env.LiveStatus(c.Name))
+			addGrowth(teams[c.Team], c.Repository(model.FirstRepository).State.Backups)
 		}
 
 		out := api.TeamUsages{Meta: view.Meta, Teams: []api.TeamUsage{}}
@@ -50,6 +53,20 @@ func addVolumes(to *api.TeamUsage, instances iter.Seq[model.Instance], live []ap
 		for _, v := range live[at].Volumes {
 			to.UsedBytes += v.UsedBytes
 		}
+	}
+}
+
+// addGrowth takes the backups of a cluster, oldest first.
+func addGrowth(to *api.TeamUsage, backups []model.BaseBackup) {
+	const day = 24 * time.Hour
+	if len(backups) == 0 {
+		return
+	}
+
+	oldest, newest := backups[0], backups[len(backups)-1]
+	if span := newest.Finished.Sub(oldest.Finished); span >= day {
+		to.GrowthBytes = cmp.Or(to.GrowthBytes, new(int64(0)))
+		*to.GrowthBytes += int64(float64(newest.Size-oldest.Size) * float64(7*day) / float64(span))
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/lazyregexp"
 	"github.com/pgctl/pgctl/model"
+	problemevents "github.com/pgctl/pgctl/node/features/problems"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/raftstore/fsm"
 )
@@ -144,5 +145,10 @@ func (c config) pending(state *fsm.State, owner model.Owner, cursor uint64) []mo
 	} else {
 		events = state.EventsOfTeam(string(owner), cursor)
 	}
-	return slices.DeleteFunc(events, func(e model.Event) bool { return !chosen(e, owner, c.events) })
+	return slices.DeleteFunc(events, func(e model.Event) bool {
+		if c.format == api.WebhookSlack && e.Kind == model.EventProblemEnded && e.Code == problemevents.CodeShared {
+			e.Severity = model.SeverityWarning // a chat that has heard of so much trouble must hear of its end
+		}
+		return !chosen(e, owner, c.events)
+	})
 }

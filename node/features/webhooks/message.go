@@ -80,8 +80,9 @@ var chatEscaper = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;", "@
 
 var severities = []model.Severity{model.SeverityError, model.SeverityWarning, model.SeverityInfo}
 
-// chatText returns a line for each event, in order. If they do not fit, it has the most severe and counts the others.
+// chatText returns a line for each of fold, in order. If they do not fit, it has the most severe and counts the others.
 func chatText(events []model.Event) string {
+	events = fold(events)
 	lines := make([]string, len(events))
 	size := 0
 	omitted := len(events)

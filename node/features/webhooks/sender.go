@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/backoff"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/server"
@@ -99,6 +100,10 @@ func (s *sender) step(ctx context.Context) (time.Duration, error) {
 		return wait, nil
 	}
 
+	if s.config.format == api.WebhookSlack && isSpreading(events, s.interval) {
+		return s.interval / 10, nil
+	}
+
 	// A new Raft leader may not have applied the last delivery yet, and a deposed one could not record the next.
 	if err := s.store.Linearize(ctx); err != nil {
 		return 0, err
@@ -107,7 +112,9 @@ func (s *sender) step(ctx context.Context) (time.Duration, error) {
 		return time.Millisecond, nil
 	}
 
-	events = firstBatch(events)
+	if s.config.format != api.WebhookSlack || !hasCrowd(events) { // a chat message has its own limit
+		events = firstBatch(events)
+	}
 	deliverErr := s.deliver(ctx, state, s.config, events)
 	s.unsaved = s.outcome(row, state.Index(), events, deliverErr)
 	return s.interval, s.save(ctx)

@@ -1,0 +1,143 @@
+package applications
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net/http"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/internal/redact"
+	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/control"
+)
+
+// The limits of a query.
+const (
+	maxQueryRows     = 1000
+	maxQueryResult   = 256 << 10        // bytes
+	queryPreparation = 10 * time.Second // for the turn on the host, and for the role
+)
+
+// The role exists only during a query, so nothing that a cluster's superuser has granted to it can count.
+const (
+	dropQueryRoleSQL   = `drop role if exists ` + config.QueryRole
+	createQueryRoleSQL = dropQueryRoleSQL + `; create role ` + config.QueryRole + ` login in role pg_monitor;
+		alter role ` + config.QueryRole + ` set temp_file_limit = '1GB'`
+	// endQuerySQL also ends a function that catches its cancellation.
+	endQuerySQL = `select pg_terminate_backend(pid) from pg_stat_activity where usename = '` + config.QueryRole + `'`
+
+	// With an exported snapshot, the transaction can be neither made writable nor prepared.
+	beginQuerySQL = `begin read only; select pg_export_snapshot()`
+)
+
+type queryRequest struct {
+	Cluster  string        `json:"cluster"`
+	SQL      string        `json:"sql"`
+	Database string        `json:"database"`
+	Timeout  time.Duration `json:"timeout"`
+}
+
+func (s service) queryRoute() server.Route {
+	return server.Route{
+		Method: "POST", Path: "/clusters/{name}/query", Role: model.Operator, Scope: server.ScopeCluster,
+		Handler: server.WithBody(s.query),
+		Doc: server.Doc{
+			ID: "query", Summary: "Run a read-only statement on the primary, as a role that has only pg_monitor",
+			Request: api.QueryRequest{}, Response: api.QueryResult{},
+		},
+	}
+}
+
+func (s service) query(w http.ResponseWriter, r *http.Request, in api.QueryRequest) error {
+	audited := in
+	audited.SQL = redact.Text(in.SQL)
+	server.SetAuditDetail(r.Context(), audited)
+
+	view, c, err := server.ReadCluster(r)
+	if err != nil {
+		return err
+	}
+	timeout, err := in.Check()
+	if err != nil {
+		return err
+	}
+	request := queryRequest{Cluster: c.Name, SQL: in.SQL, Database: cmp.Or(in.Database, "postgres"), Timeout: timeout}
+
+	ctx, cancel := context.WithTimeout(r.Context(), request.Timeout+queryPreparation+time.Second)
+	defer cancel()
+	var out api.QueryResult
+	if err := s.askPrimary(ctx, view.State, c, methodQuery, request, &out); err != nil {
+		return err
+	}
+	w.Header().Set("Cache-Control", "no-store")
+	return server.WriteJSON(w, view.Meta, out)
+}
+
+func (s service) serveQuery(ctx context.Context, _ string, r queryRequest) (out api.QueryResult, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, r.Timeout+queryPreparation)
+	defer cancel()
+
+	var queryErr error
+	err := s.withPrimary(ctx, s.queries, r.Cluster, func(pg *control.Handle, agent *pgx.Conn) error {
+		if _, err := agent.Exec(ctx, endQuerySQL+"; "+createQueryRoleSQL); err != nil {
+			return err
+		}
+		out, queryErr = runQuery(ctx, pg, r)
+
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), queryPreparation)
+		defer cancel()
+		_, err := agent.Exec(ctx, endQuerySQL+"; "+dropQueryRoleSQL)
+		return err
+	})
+	if pgErr, isRefusal := errors.AsType[*pgconn.PgError](queryErr); isRefusal {
+		return out, model.Errorf(model.CodeRefused, "%.500s (SQLSTATE %.5s)", pgErr.Message, pgErr.Code)
+	}
+	if queryErr != nil {
+		return out, model.Errorf(model.CodeRefused, "the query has failed: %.200s", queryErr)
+	}
+	return out, err
+}
+
+func runQuery(ctx context.Context, pg *control.Handle, r queryRequest) (api.QueryResult, error) {
+	out := api.QueryResult{Cluster: r.Cluster, Columns: []string{}, Rows: [][]*string{}}
+	ctx, cancel := context.WithTimeout(ctx, r.Timeout+2*time.Second) // PostgreSQL's own timeout says more
+	defer cancel()
+
+	conn, err := pg.OpenForQuery(ctx, r.Database, r.Timeout)
+	if err != nil {
+		return out, err
+	}
+	defer conn.Close(ctx) // which rolls back
+	if _, err := conn.Exec(ctx, beginQuerySQL); err != nil {
+		return out, err
+	}
+
+	result := conn.PgConn().ExecParams(ctx, r.SQL, nil, nil, nil, nil) // this protocol admits only one statement
+	for _, field := range result.FieldDescriptions() {
+		out.Columns = append(out.Columns, field.Name)
+	}
+	size := 0
+	for result.NextRow() {
+		row := make([]*string, len(result.Values()))
+		for n, value := range result.Values() {
+			size += len(value) + 8
+			if value != nil {
+				row[n] = new(string(value))
+			}
+		}
+		if len(out.Rows) == maxQueryRows || size > maxQueryResult {
+			out.Truncated = true
+			return out, nil
+		}
+		out.Rows = append(out.Rows, row)
+	}
+	_, err = result.Close()
+	return out, err
+}
