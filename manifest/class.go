@@ -12,11 +12,13 @@ import (
 // KindClass is the kind of the objects that ParseClasses reads.
 const KindClass = "PostgresClass"
 
-// classSection covers the name of a cluster's class.
+// classSection covers the name of a cluster's class, and the lines of pg_hba.conf that add to those of the class.
 var classSection = section{
 	fields: []field{
 		use(model.ClassField, (*reader).className,
 			text("The class whose values and rules the cluster gets, or none; if it is omitted, the class stays")),
+		bind(model.AddedHBAField, func(s *spec) *[]string { return &s.AddedHBA }, (*reader).hba,
+			listOf(text(""), "Lines of pg_hba.conf that precede the client rules, and follow those of the class")),
 	},
 	encode: func(e *encoder, c *model.Cluster) {
 		if c.Declined.Class {

@@ -15,8 +15,6 @@ var hbaSection = section{
 	fields: []field{
 		use(hbaPath, func(r *reader, p *element) { r.hba(p, &r.cluster.Spec.HBA) },
 			listOf(text(""), "Lines that replace the default client rules of pg_hba.conf")),
-		bind(model.AddedHBAField, func(s *spec) *[]string { return &s.AddedHBA }, (*reader).hba,
-			listOf(text(""), "Lines of pg_hba.conf that precede the client rules, and follow those of the class")),
 	},
 	check:  (*reader).checkHBAMethods,
 	encode: func(e *encoder, c *model.Cluster) { e.setOptional(hbaPath, c.Spec.HBA) },

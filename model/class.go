@@ -25,6 +25,9 @@ type Class struct {
 	Revision uint64    `json:"revision" readOnly:"true"` // store index of the last change
 }
 
+// MinLevel returns the feature level of the store that a class needs.
+func (Class) MinLevel() int { return 2 }
+
 // ClassSpec has the values that the members of a class get unless their manifests have others, and its rules.
 type ClassSpec struct {
 	Parameters         map[string]string `json:"parameters,omitempty"`

@@ -79,6 +79,9 @@ type Evidence struct {
 	Message string `json:"message"`
 }
 
+// MinLevel returns the feature level of the store that a rollout needs.
+func (FleetRollout) MinLevel() int { return 2 }
+
 // Ended reports whether r will change nothing more.
 func (r *FleetRollout) Ended() bool {
 	return r.Phase != FleetRunning && r.Phase != FleetPaused && r.Phase != FleetHalted

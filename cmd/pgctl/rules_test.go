@@ -196,9 +196,9 @@ func definedOption(node ast.Node) string {
 }
 
 // readingVerbs are the only ones that may lack an Effect, so that none is forgotten.
-var readingVerbs = strings.Fields(`advise bundle ca compare completion diff doctor dsn events explain export extract
-	get help history list logs lost manifests password profile psql replay save schema show sql status top ui usage
-	validate version view wait whatif`)
+var readingVerbs = strings.Fields(`advise bundle ca compare completion deviations diff doctor dsn events explain export
+	extract get help history list logs lost manifests password profile psql query replay save schema show sql status top
+	ui usage validate version view wait whatif`)
 
 // leastEffects has the verbs that promise a confirmation wherever they appear.
 var leastEffects = map[string]effect{

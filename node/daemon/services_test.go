@@ -21,8 +21,8 @@ func TestWhoMayCallPeerMethods(t *testing.T) {
 			"transfer", "view", "voter-change",
 		},
 		peer.ServersOnly: {
-			"advice.facts", "applications.inventory-page", "applications.lost", "applications.preview",
-			"applications.recreate", "applications.facts", "applications.query",
+			"advice.facts", "applications.facts", "applications.inventory-page", "applications.lost",
+			"applications.preview", "applications.query", "applications.recreate",
 			"changes.sessions", "check-hosts", "check-link", "checkpoint", "confirm-target",
 			"initdb-options", "inspect-source", "installation",
 			"instance-stopped", "leftovers.list", "leftovers.remove", "logs.read", "maintenance", "mark-repository",

@@ -648,6 +648,25 @@ paths:
         "429": {$ref: '#/components/responses/TooMany'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Error'}
+  /clusters/{name}/deviations:
+    get:
+      operationId: getDeviations
+      summary: List how a cluster differs from its class and its manifest, also through SQL
+      security: [{certificate: [viewer]}, {token: [viewer]}]
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Deviations'}}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
   /clusters/{name}/dsn:
     get:
       operationId: getDSN
@@ -1011,6 +1030,33 @@ paths:
           headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
           content:
             application/json: {schema: {$ref: '#/components/schemas/BackupSeriesList'}}
+        "400": {$ref: '#/components/responses/Invalid'}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "422": {$ref: '#/components/responses/Refused'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
+  /clusters/{name}/query:
+    post:
+      operationId: query
+      summary: Run a read-only statement on the primary, as a role that has only pg_monitor
+      security: [{certificate: [operator]}, {token: [operator]}]
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/QueryRequest'}}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/QueryResult'}}
         "400": {$ref: '#/components/responses/Invalid'}
         "401": {$ref: '#/components/responses/Unauthorized'}
         "403": {$ref: '#/components/responses/Forbidden'}
@@ -2564,6 +2610,7 @@ paths:
         - {name: now, in: query, description: include clusters outside their maintenance window, schema: {type: boolean}}
         - {name: evacuate, in: query, description: plan as if the setting evacuated_data_center named this data center, schema: {type: string}}
         - {name: endEvacuation, in: query, description: plan as if that setting were unset, schema: {type: boolean}}
+        - {name: selector, in: query, description: 'only the clusters that match this Kubernetes label selector, which also knows the keys name, team, class, version and health; not found if none would match whatever its health', schema: {type: string}}
         - {$ref: '#/components/parameters/index'}
         - {$ref: '#/components/parameters/wait'}
         - {$ref: '#/components/parameters/consistent'}
@@ -4563,6 +4610,23 @@ components:
         keep: {type: integer, description: in nanoseconds; retention period of the data directories}
         kept: {type: integer, description: 'in nanoseconds; elapsed part of `keep`, measured with monotonic clocks'}
         discardWAL: {type: boolean, description: the purge does not wait for WAL that cannot be archived}
+    Deviation:
+      type: object
+      description: Deviation is a way in which a cluster differs from its class or its manifest. Likely secrets are hidden.
+      required: [source, subject, value]
+      properties:
+        source: {type: string, enum: [manifest, team, infrastructure, built-in, sql], description: '`source` is SourceManifest if the manifest overrides the class, and SourceSQL for a change in PostgreSQL.'}
+        subject: {type: string, description: 'such as "role app: work_mem"'}
+        value: {type: string}
+        declared: {type: string, description: absent if nothing declares the subject}
+    Deviations:
+      type: object
+      description: Deviations is the response to GET /v1/clusters/{name}/deviations.
+      required: [cluster, deviations]
+      properties:
+        cluster: {type: string}
+        deviations: {type: array, items: {$ref: '#/components/schemas/Deviation'}}
+        truncated: {type: boolean, description: '`truncated` is true if the cluster has more than 2,000 roles, databases or settings, so that some may be missing.'}
     DeviceLogin:
       type: object
       description: DeviceLogin is the response to POST /v1/login/device.
@@ -6282,6 +6346,23 @@ components:
       properties:
         database: {type: string}
         tables: {type: array, items: {type: string}, description: 'as SCHEMA.TABLE, sorted'}
+    QueryRequest:
+      type: object
+      description: QueryRequest is the body of POST /v1/clusters/{name}/query.
+      required: [sql]
+      properties:
+        sql: {type: string, description: 'one statement, of at most 16 KiB'}
+        database: {type: string, description: 'default: postgres'}
+        timeout: {type: string, description: 'default: 10s; at most 1m'}
+    QueryResult:
+      type: object
+      description: QueryResult is the response to a QueryRequest.
+      required: [cluster, columns, rows]
+      properties:
+        cluster: {type: string}
+        columns: {type: array, items: {type: string}}
+        rows: {type: array, items: {type: array, items: {type: string}}, description: in PostgreSQL's text format; null for NULL}
+        truncated: {type: boolean, description: '`truncated` is true if there were more than 1,000 rows, or 256 KiB.'}
     Quota:
       type: object
       description: Quota is an amount that counts towards a limit of the setting team_limits. It exceeds a limit that was lowered later.
@@ -7185,6 +7266,7 @@ components:
         storage: {$ref: '#/components/schemas/Quota', description: bytes of the declared volumes}
         usedBytes: {type: integer, description: '`usedBytes` is the data and WAL of all instances, as they have last reported it.'}
         unmeasured: {type: integer, description: '`unmeasured` is the number of instances that `usedBytes` lacks, because they have not reported their volumes yet.'}
+        growthBytes: {type: integer, description: '`growthBytes` is by how much one copy of each cluster grows in a week, between its oldest backup and its newest. It counts the clusters whose backups span at least a day, and is absent if there are none.'}
     TeamUsages:
       type: object
       description: TeamUsages is the response of GET /v1/team-usage.

@@ -243,7 +243,7 @@ func FuzzRender(f *testing.F) {
 		if ref, err := Render(without); err != nil || strings.Count(files.Conf, "\n") > strings.Count(ref.Conf, "\n") {
 			t.Errorf("%q = %q injected lines (%v)", name, value, err)
 		}
-		if strings.Count(files.HBA, "\n") != 14 {
+		if strings.Count(files.HBA, "\n") != 16 {
 			t.Errorf("%q injected lines: %s", line, files.HBA)
 		}
 	})

@@ -221,7 +221,8 @@ func (r *recovery) createCluster(
 		}
 	}
 	if r.DryRun {
-		if text, err = manifest.WithClasses(text, r.saved.Classes); err != nil {
+		text, err = manifest.WithClasses(text, r.saved.Classes)
+		if err != nil {
 			return err
 		}
 	}

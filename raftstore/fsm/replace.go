@@ -51,6 +51,9 @@ var statusRules = []struct {
 	{"Reserved", always(stays)},
 	{"FormerOwner", always(stays)},
 
+	// The class belongs to the manifest.
+	{"Inherited", always(stays)},
+
 	// A role that has left the manifest is locked in whatever data the cluster gets.
 	{"RemovedRoles", always(stays)},
 

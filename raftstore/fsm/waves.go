@@ -40,8 +40,6 @@ type PutFleetRollout struct {
 	Rollout model.FleetRollout `json:"rollout"`
 }
 
-func (PutFleetRollout) minLevel() int { return 2 }
-
 func (c PutFleetRollout) check() error { return checkName("name", c.Rollout.Name, 2*maxHostName) }
 
 func (c PutFleetRollout) apply(t *tx) error {

@@ -73,10 +73,12 @@ func (s service) serveFacts(ctx context.Context, _, cluster string) (out sqlFact
 	defer cancel()
 
 	err = s.withPrimary(ctx, s.lists, cluster, func(_ *control.Handle, conn *pgx.Conn) (err error) {
-		if out.Roles, err = session.JSONRows[api.RoleInfo](ctx, conn, rolesSQL, maxFacts+1, ""); err != nil {
+		out.Roles, err = session.JSONRows[api.RoleInfo](ctx, conn, rolesSQL, maxFacts+1, "")
+		if err != nil {
 			return err
 		}
-		if out.Databases, err = session.JSONRows[api.DatabaseInfo](ctx, conn, databasesSQL, maxFacts+1, ""); err != nil {
+		out.Databases, err = session.JSONRows[api.DatabaseInfo](ctx, conn, databasesSQL, maxFacts+1, "")
+		if err != nil {
 			return err
 		}
 		out.Settings, err = session.JSONRows[sqlSetting](ctx, conn, overridesSQL, maxFacts+1)
@@ -106,7 +108,8 @@ func deviations(c *model.Cluster, facts sqlFacts, sources map[string]api.ObjectS
 		}
 	}
 	for _, d := range facts.Databases {
-		if addSources(&d, &c.Spec); d.Source == api.SourceSQL {
+		addSources(&d, &c.Spec)
+		if d.Source == api.SourceSQL {
 			add(api.SourceSQL, "database "+d.Name, "owned by "+d.Owner, "")
 		}
 	}

@@ -229,7 +229,7 @@ func (g gate) refusal(c api.Client) string {
 		return causeUncertain
 	case g.postgres.Admits(encrypted) == hba.Yes:
 		return "because they do not use TLS"
-	case len(g.spec.UserHBA()) == 0:
+	case len(g.hba)+len(g.spec.AddedHBA) == 0:
 		return outsideRanges
 	case c.Route.Pooled():
 		return "because pg_hba refuses their pooler"
