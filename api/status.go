@@ -139,6 +139,11 @@ type Problem struct {
 	SilentHost    bool `json:"silentHost,omitempty"`    // Instance is not the primary, and Host has stopped reporting it
 }
 
+// Concerns reports whether the problem lies on a host, or waits for an instance there.
+func (p Problem) Concerns(host string) bool {
+	return p.Host == host || slices.ContainsFunc(p.WaitingFor, func(i InstanceRef) bool { return i.Host == host })
+}
+
 // IsWarning reports whether nothing has failed yet. Such a problem holds up no work, since that may be the remedy.
 func (p Problem) IsWarning() bool { return p.Concern == ConcernHeadroom || p.Level == LevelWarning }
 

@@ -96,6 +96,16 @@ func (f *file) class(top *element) {
 		}
 	}
 
+	for _, path := range fixed { // a typo would fix nothing
+		isGiven := func(name string) bool { return strings.EqualFold(path, model.ParametersField+"."+name) }
+		names := slices.Sorted(maps.Keys(r.cluster.Spec.Parameters))
+		if name, isParameter := strings.CutPrefix(path, model.ParametersField+"."); isParameter &&
+			!slices.ContainsFunc(names, isGiven) {
+			r.problem(r.at("fixed"), model.Errorf(model.CodeInvalid, "the class has no value for %q", truncate(name)).
+				WithHint("give it one in %s", model.ParametersField).Suggest(name, names))
+		}
+	}
+
 	switch {
 	case class.Name == model.NoClass:
 		r.invalid(r.at("metadata.name"), "%s is reserved for clusters without a class", model.NoClass)
@@ -116,15 +126,18 @@ func (r *reader) fixedPaths(p *element) (paths []string) {
 		if !ok {
 			continue
 		}
+		paths = append(paths, path)
+		if path == model.FixedSuperusers {
+			continue
+		}
 
 		parent, name := splitPath(path)
 		isField := schema[parent][name] != nil
 		isEntry := strings.HasPrefix(path, model.ParametersField+".") || strings.HasPrefix(path, "metadata.annotations.")
 		if !(isField || isEntry) || !slices.ContainsFunc(fixable, func(f string) bool { return IsAtOrBelow(path, f) }) {
 			r.problem(c, model.Errorf(model.CodeInvalid, "%q is no field that a class can fix", truncate(path)).
-				WithHint("use one of %s, or a field below it", strings.Join(fixable, ", ")))
+				WithHint("use one of %s, a field below it, or %s", strings.Join(fixable, ", "), model.FixedSuperusers))
 		}
-		paths = append(paths, path)
 	}
 	slices.Sort(paths)
 	return slices.Compact(paths)
@@ -170,7 +183,8 @@ func WithClasses(text []byte, classes []model.Class) ([]byte, error) {
 func DiffClass(old, new model.ClassSpec) []Change {
 	changes := Diff(&model.Cluster{Spec: old.Values()}, &model.Cluster{Spec: new.Values()}, nil)
 	if !slices.Equal(old.Fixed, new.Fixed) {
-		changes = append(changes, Change{Path: "fixed", Old: strings.Join(old.Fixed, ", "), New: strings.Join(new.Fixed, ", ")})
+		from, to := strings.Join(old.Fixed, ", "), strings.Join(new.Fixed, ", ")
+		changes = append(changes, Change{Path: "fixed", Old: from, New: to})
 	}
 	for n := range changes {
 		changes[n].Effect = EffectNone
@@ -221,6 +235,29 @@ func Origins(c *model.Cluster) (all []Origin) {
 		}
 		all = append(all, o)
 	}
+
+	for _, s := range SessionSettings(&c.Spec) {
+		if ofClass := offered[strings.ToLower(model.ParametersField+"."+s.Name)]; ofClass != "" {
+			all = append(all, Origin{Path: s.Path, Value: s.Value, From: "manifest", Overrides: ofClass})
+		}
+	}
+	return all
+}
+
+// A SessionSetting is a parameter that a manifest sets for a role or a database.
+type SessionSetting struct {
+	Path, Name string
+	Value      string // likely secrets are hidden
+}
+
+// SessionSettings returns those of a spec, by path.
+func SessionSettings(spec *model.ClusterSpec) (all []SessionSetting) {
+	for field, settings := range spec.SessionDefaults() {
+		for name, value := range redactParameters(settings) {
+			all = append(all, SessionSetting{Path: field + "." + name, Name: name, Value: value})
+		}
+	}
+	slices.SortFunc(all, func(a, b SessionSetting) int { return strings.Compare(a.Path, b.Path) })
 	return all
 }
 

@@ -53,7 +53,8 @@ func (r *reader) apiVersion(p *element) {
 
 func (r *reader) kind(p *element) {
 	if p.node.Value != "postgresql" && p.node.Value != "Postgresql" {
-		r.invalid(p, "must be postgresql, not %q", truncate(p.node.Value))
+		r.problem(p, model.Errorf(model.CodeInvalid, "must be postgresql, not %q", truncate(p.node.Value)).
+			Suggest(p.node.Value, []string{KindClass}))
 	}
 }
 

@@ -18,6 +18,9 @@ const (
 // NoClass is the value of ClassField with which a manifest declines a class.
 const NoClass = "none"
 
+// FixedSuperusers is the entry of ClassSpec.Fixed with which no declared role may have a superuser's powers.
+const FixedSuperusers = "superusers"
+
 // Class is a standard for many clusters.
 type Class struct {
 	Name     string    `json:"name"`
@@ -36,7 +39,8 @@ type ClassSpec struct {
 	MaintenanceWindows []string          `json:"maintenanceWindows,omitempty"`
 	HBA                []string          `json:"hba,omitempty"` // lines of pg_hba.conf that precede those of a member
 
-	// Fixed has the paths at and below which a member must have the value of the class, or the default.
+	// Fixed has the paths at and below which a member must have the value of the class, or the default. It can
+	// also have FixedSuperusers.
 	Fixed []string `json:"fixed,omitempty"`
 }
 

@@ -68,9 +68,11 @@ type Wave struct {
 	Began   time.Time            `json:"began,omitzero"`
 	Changed map[string]time.Time `json:"changed,omitempty"` // when the change was in effect, by cluster
 	// Unhealthy were so when the wave began. They get the change, but are not waited for, and their health is no evidence.
-	Unhealthy []string    `json:"unhealthy,omitempty"`
-	Excused   []string    `json:"excused,omitempty"` // a person has continued despite evidence from them
-	Outcome   WaveOutcome `json:"outcome,omitempty"`
+	Unhealthy []string `json:"unhealthy,omitempty"`
+	Excused   []string `json:"excused,omitempty"` // a person has continued despite evidence from them
+	// AwaitsWindows is true while each cluster that lacks the change waits for its maintenance window.
+	AwaitsWindows bool        `json:"awaitsWindows,omitempty"`
+	Outcome       WaveOutcome `json:"outcome,omitempty"`
 }
 
 // Evidence is a sign that a change has harmed a cluster.
@@ -110,6 +112,11 @@ func (r *FleetRollout) Clusters() (all []string) {
 // Current returns the index of the first wave that has not ended, or -1.
 func (r *FleetRollout) Current() int {
 	return slices.IndexFunc(r.Waves, func(w Wave) bool { return w.Outcome == "" })
+}
+
+// AwaitsWindows is that of the current wave.
+func (r *FleetRollout) AwaitsWindows() bool {
+	return r.Current() >= 0 && r.Waves[r.Current()].AwaitsWindows
 }
 
 // WaveOf returns the index of the wave that has a cluster, or -1.
@@ -155,6 +162,8 @@ func (r *FleetRollout) Progress() string {
 	switch {
 	case r.Phase != FleetRunning || w.Began.IsZero():
 		return text
+	case len(awaited) > 0 && w.AwaitsWindows:
+		return text + "; waiting for the maintenance window of " + awaited[0]
 	case len(awaited) > 0:
 		return text + "; waiting for " + awaited[0]
 	}

@@ -80,7 +80,7 @@ func (c *Client) Deviations(ctx context.Context, name string) (api.Deviations, e
 	return get[api.Deviations](ctx, c, clusterPath(name, "/deviations"), nil)
 }
 
-// Query runs a read-only statement on the primary of a cluster. It fails with model.CodeRefused if the statement does.
+// Query runs a read-only statement on the primary of a cluster. It fails with model.CodeInvalid if the statement does.
 func (c *Client) Query(ctx context.Context, name string, in api.QueryRequest) (api.QueryResult, error) {
 	return call[api.QueryResult](ctx, c, request{method: http.MethodPost, path: clusterPath(name, "/query"), value: in})
 }

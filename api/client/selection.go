@@ -42,7 +42,8 @@ func checkSelected(ctx context.Context, r request, response *http.Response) erro
 // askers is the number of clusters that AskAll asks at once. A host admits as many lists.
 const askers = 4
 
-// AskAll calls ask for each cluster that is not stopped. It fails only if the clusters cannot be listed, or ctx ends.
+// AskAll calls ask for each cluster that is not stopped. It fails only if the clusters cannot be listed, the caller
+// lacks the role, or ctx ends.
 func AskAll[T any](
 	ctx context.Context, c *Client, ask func(ctx context.Context, cluster string) (T, error),
 ) (out api.Answers[T], _ error) {
@@ -66,6 +67,9 @@ func AskAll[T any](
 	for n, cluster := range clusters {
 		group.Go(func() error {
 			answers[n], failures[n] = ask(ctx, cluster.Name)
+			if model.CodeOf(failures[n]) == model.CodeUnauthorized { // as it would be in every cluster
+				return failures[n]
+			}
 			return ctx.Err()
 		})
 	}

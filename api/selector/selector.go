@@ -97,18 +97,14 @@ func (s Selector) Matches(c *model.Cluster) bool { return matches(s.declared, va
 // Select returns the names of the clusters that match. It calls healthOf only if s asks about the health. It fails with
 // model.CodeNotFound if no cluster has one of the labels or values, or if none would match whatever its health.
 func (s Selector) Select(all []*model.Cluster, healthOf func(names []string) map[string]api.Level) ([]string, error) {
-	known := map[string][]string{keyName: nil, keyTeam: nil, keyClass: nil, keyVersion: nil} // the values, by key
 	var names []string
 	for _, c := range all {
-		values := valuesOf(c)
-		for key, value := range values {
-			known[key] = append(known[key], value)
-		}
-		if matches(s.declared, values) {
+		if s.Matches(c) {
 			names = append(names, c.Name)
 		}
 	}
 
+	known := valuesByKey(all)
 	for _, r := range s.declared {
 		if err := checkKnown(r, known); err != nil {
 			return nil, err
@@ -126,6 +122,27 @@ func (s Selector) Select(all []*model.Cluster, healthOf func(names []string) map
 	return slices.DeleteFunc(names, func(name string) bool {
 		return !matches(s.health, labels.Set{keyHealth: string(levels[name])})
 	}), nil
+}
+
+// CheckLabels fails with model.CodeNotFound if s names a label that none of the clusters has.
+func (s Selector) CheckLabels(all []*model.Cluster) error {
+	known := valuesByKey(all)
+	for _, r := range s.declared {
+		if _, isKnown := known[r.Key()]; !isKnown {
+			return checkKnown(r, known)
+		}
+	}
+	return nil
+}
+
+func valuesByKey(all []*model.Cluster) map[string][]string {
+	known := map[string][]string{keyName: nil, keyTeam: nil, keyClass: nil, keyVersion: nil}
+	for _, c := range all {
+		for key, value := range valuesOf(c) {
+			known[key] = append(known[key], value)
+		}
+	}
+	return known
 }
 
 // checkKnown refuses a key or value that no cluster has. A version may be one that all have left.

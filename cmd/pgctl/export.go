@@ -27,8 +27,8 @@ func exportCommand() *command {
 		Name: "export", Usage: "write the manifests of all clusters",
 		Description: withExamples(
 			"Prints one YAML document per cluster. With --dir, writes DIR/clusters/NAME.yaml instead, and\n"+
-				"unless clusters are selected also DIR/classes/NAME.yaml, DIR/teams/NAME.yaml and\n"+
-				"DIR/settings.yaml. Secrets and deleted clusters are not exported.",
+				"unless clusters are selected or you belong to a team, also DIR/classes/NAME.yaml, DIR/teams/NAME.yaml\n"+
+				"and DIR/settings.yaml. Secrets and deleted clusters are not exported.",
 			"pgctl manifest export > clusters.yaml",
 			"pgctl manifest export --dir databases"),
 		Flags: []cli.Flag{
@@ -115,6 +115,10 @@ func exportClusters(ctx context.Context, s *session) (files []manifest, err erro
 
 // exportInstallation returns the classes, the PostgresTeam resources and the settings.
 func exportInstallation(ctx context.Context, s *session) (files []manifest, err error) {
+	if caller, err := s.api.Caller(ctx); err != nil || caller.Team != "" { // a team could not apply them again
+		return nil, err
+	}
+
 	classes, err := s.api.Classes(ctx)
 	if err != nil {
 		return nil, err

@@ -194,7 +194,7 @@ func (s *session) printGitSource(source api.GitSource) error {
 		return exitError(exitDifferent)
 	case source.Status.State == model.GitWaiting:
 		return model.Pendingf("the commit rolls out in waves").
-			WithHint("follow it with pgctl rollout wait %s", source.Config.Name)
+			WithHint("see pgctl rollout show %s; it needs you if it is paused or has halted", source.Config.Name)
 	}
 	return nil
 }

@@ -62,9 +62,10 @@ func showRolloutCommand() *command {
 func waitRolloutCommand() *command {
 	return clientCommand(&command{
 		Name: "wait", ArgsUsage: "ROLLOUT", Usage: "follow a rollout; the exit status is 0 if it gets done",
-		Description: withExamples("The exit status is 11 if it is paused.", "pgctl rollout wait gold"),
-		Flags:       []cli.Flag{timeoutFlag(longWaitTimeout)},
-		Prints:      []any{model.FleetRollout{}},
+		Description: withExamples("The exit status is 11 if it is paused, or waits for maintenance windows.",
+			"pgctl rollout wait gold"),
+		Flags:  []cli.Flag{timeoutFlag(longWaitTimeout)},
+		Prints: []any{model.FleetRollout{}},
 	}, func(ctx context.Context, s *session, args []string) error {
 		r, err := s.waiter().Rollout(ctx, args[0])
 		if r.Name == "" {
@@ -144,7 +145,8 @@ func revertRollout(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
-	if err := s.print(plan.Classes, func(w io.Writer) { printClassPlans(w, plan.Classes) }); err != nil || s.endsWithPlan() {
+	err = s.print(plan.Classes, func(w io.Writer) { printClassPlans(w, plan.Classes) })
+	if err != nil || s.endsWithPlan() {
 		return err
 	}
 	if err := s.confirmDisruption(membersOf(plan.Classes)); err != nil {
@@ -219,6 +221,9 @@ func printPlannedWaves(w io.Writer, r model.FleetRollout) {
 		}
 		fmt.Fprintln(w, text)
 	}
+	if r.Phase == model.FleetPaused {
+		fmt.Fprintln(w, "note: the rollout begins paused, since it contains a change that is paused or has halted")
+	}
 }
 
 func printRollout(w io.Writer, r model.FleetRollout) {
@@ -230,9 +235,9 @@ func printRollout(w io.Writer, r model.FleetRollout) {
 		rowf(w, "evidence\t%s: %s\n", e.Cluster, e.Message)
 	}
 
-	fmt.Fprintln(w, "\nWAVE\tCHANGED\tWAIT\tOUTCOME\tCLUSTERS")
+	fmt.Fprintln(w, "\nWAVE\tDONE\tWAIT\tOUTCOME\tCLUSTERS")
 	for n, wave := range r.Waves {
-		rowf(w, "%d\t%d of %d\t%s\t%s\t%s\n", n+1, len(wave.Changed), len(wave.Clusters), model.FormatDuration(wave.Wait),
-			orDash(string(wave.Outcome)), listCell(wave.Clusters))
+		rowf(w, "%d\t%d of %d\t%s\t%s\t%s\n", n+1, len(wave.Clusters)-len(wave.Awaited()), len(wave.Clusters),
+			model.FormatDuration(wave.Wait), orDash(string(wave.Outcome)), listCell(wave.Clusters))
 	}
 }

@@ -79,7 +79,10 @@ func printTotals(w io.Writer, list []api.ClusterStatus) {
 	fmt.Fprintf(w, "\n%d clusters: %s\n", len(list), strings.Join(totals, ", "))
 
 	for _, host := range slices.Sorted(maps.Keys(silent)) {
-		fmt.Fprintf(w, "host %s is unreachable, which affects %d of them\n", host, len(silent[host]))
+		affected := slices.DeleteFunc(slices.Clone(list), func(c api.ClusterStatus) bool {
+			return !slices.ContainsFunc(c.Problems, func(p api.Problem) bool { return p.Concerns(host) })
+		})
+		fmt.Fprintf(w, "host %s is unreachable, which affects %d of them\n", host, len(affected))
 		first := silent[host][0]
 		printDiagnosis(w, api.Problem{Reason: first.Reason, Hint: first.Hint, Runbook: first.Runbook})
 	}

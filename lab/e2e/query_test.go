@@ -10,8 +10,8 @@ import (
 func TestQuestionsToAllClusters(t *testing.T) {
 	rareCase(t, "clusters")
 
-	withWorkMem := strings.Replace(manifest("one", 1, "pgctl: {class: gold}"), `"15"}`, `"15", parameters: {work_mem: 5MB}}`, 1)
-	apply(t, strings.Join([]string{goldClass("lock_timeout: 9s, work_mem: 6MB"), withWorkMem, manifest("two", 2)}, "---\n"))
+	one := strings.Replace(manifest("one", 1, "pgctl: {class: gold}"), `"15"}`, `"15", parameters: {work_mem: 5MB}}`, 1)
+	apply(t, strings.Join([]string{goldClass("lock_timeout: 9s, work_mem: 6MB"), one, manifest("two", 2)}, "---\n"))
 	if out := mustRun(t, "cluster", "deviations", "two"); strings.Count(out, "\n") != 1 {
 		t.Errorf("a new cluster deviates:\n%s", out)
 	}
@@ -31,7 +31,8 @@ func TestQuestionsToAllClusters(t *testing.T) {
 	query := func(sql string, more ...string) []string {
 		return append([]string{"cluster", "query", "--token-file", operator, "--sql", sql}, more...)
 	}
-	wantOutput(t, strings.Join(strings.Fields(mustRun(t, query("show work_mem")...)), " "), "CLUSTER work_mem one 5MB two 4MB")
+	wantOutput(t, strings.Join(strings.Fields(mustRun(t, query("show work_mem")...)), " "),
+		"CLUSTER work_mem one 5MB two 4MB")
 	waitForOutput(t, []string{"events", "two", "--audit"}, "asker", "show work_mem")
 	viewer := createToken(t, "onlooker", "--role", "viewer")
 	wantOutput(t, mustFail(t, "", "cluster", "query", "--token-file", viewer, "--sql", "select 1"), "permission denied")

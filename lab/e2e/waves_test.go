@@ -62,14 +62,13 @@ func startPausingApplication(t *testing.T, dsn string) {
 	}()
 }
 
-// A harmless change that needs restarts gets past a failover and the loss of the Raft leader. A harmful one halts at the
-// first cluster. That needs PostgreSQL's counters of sessions, which the history keeps by the minute.
+// A harmless change that needs restarts gets past a failover and the loss of the Raft leader. A harmful one halts at
+// the first cluster. That needs PostgreSQL's counters of sessions, which the history keeps by the minute.
 func TestWavesOnRealServers(t *testing.T) {
 	rareCase(t, "clusters")
 
 	const member = "pgctl: {class: gold}"
-	apply(t, strings.Join([]string{goldClass("lock_timeout: 9s"), manifest("first", 3, member), manifest("second", 1, member)},
-		"---\n"))
+	apply(t, goldClass("lock_timeout: 9s")+"---\n"+manifest("first", 3, member)+"---\n"+manifest("second", 1, member))
 	waitHealthy(t, "first", 2)
 	waitForResult(t, dsn(t, "first"), settingSQL("lock_timeout"), "9s")
 	const rules = "select count(*) from pg_hba_file_rules where user_name = '{intruder}'"
@@ -104,6 +103,12 @@ func TestWavesOnRealServers(t *testing.T) {
 
 	mustRun(t, "rollout", "revert", "gold")
 	waitForResult(t, dsn(t, "first"), settingSQL("idle_in_transaction_session_timeout"), "0")
+
+	mustRun(t, "system", "setting", "set", "rollout.wait", "1s")
+	mustRun(t, "restart", "-l", "class=gold", "--yes")
+	for _, name := range []string{"first", "second"} {
+		waitForResult(t, dsn(t, name), "select now() - pg_postmaster_start_time() < '1 min'", "true")
+	}
 	checkNoDataLoss(t, w)
 }
 

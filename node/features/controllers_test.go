@@ -16,6 +16,7 @@ var packageTests = map[string]string{
 	"backup-schedule":       "features TestFleetInVirtualTime",
 	"backup-verdicts":       "features TestFindingOfARestoreReachesItsBackup",
 	"backups":               "features/backups TestBackupIsFollowedByTheCurrentRetention", // only its deletions
+	"class-catch-up":        "features TestUndeletedMemberCatchesUp",
 	"clone-expiry":          "features/clones TestCloneExpires",
 	"dns-updates":           "discovery/dns TestUpdatesWithBIND",
 	"earlier-backups":       "features/backups TestEarlierBackupsExpire",

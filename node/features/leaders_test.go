@@ -54,7 +54,8 @@ func startLeaders(t *testing.T, wrap func(service.Controller) service.Controller
 		env.HostStatus = heartbeats.HostStatus
 		env.Postgres.Credential = func(model.OSUser) (*syscall.Credential, error) { return nil, errors.New("no such user") }
 
-		for _, c := range features.All(env, features.Daemon{Raft: store, API: l.serve(heartbeats.LazyAPI())}).LeaderControllers {
+		daemon := features.Daemon{Raft: store, API: l.serve(heartbeats.LazyAPI())}
+		for _, c := range features.All(env, daemon).LeaderControllers {
 			if !slices.Contains(names, c.Name) {
 				continue
 			}

@@ -60,9 +60,24 @@ type classFleet struct {
 	admin *client.Client
 }
 
+// goldMember is like apitest.Cluster for the nth member.
+func goldMember(tb testing.TB, n int, class model.ClassSpec) []fsm.Command {
+	commands := apitest.Cluster(tb, clusterName(n))
+	put := commands[0].(fsm.PutCluster)
+	put.Cluster.Team = fmt.Sprint("team", n%10)
+	put.Cluster.Spec.Class = "gold"
+	put.Cluster.Inherit(class)
+	put.Cluster.Labels = map[string]string{"env": "prod"}
+	if n%10 == 9 {
+		put.Cluster.Labels = map[string]string{"env": "dev"}
+	}
+	commands[0] = put
+	return commands
+}
+
 func withClassFleet(t *testing.T, clusters int, story func(classFleet)) {
 	synctest.Test(t, func(t *testing.T) {
-		f := classFleet{leaders: startLeaders(t, nil, "waves")}
+		f := classFleet{leaders: startLeaders(t, nil, "waves", "class-catch-up")}
 		f.AddHosts(featuretest.Servers()...)
 		daemon := apitest.On(t, f.Store("db2")).LazyAPI()
 		f.admin = client.NewInProcess(server.Transport{Handler: daemon})
@@ -71,15 +86,7 @@ func withClassFleet(t *testing.T, clusters int, story func(classFleet)) {
 		f.Commit(fsm.PutClass{Class: class},
 			fsm.PutSetting{Key: settings.RolloutWaves, Value: `[{"selector": "env=dev", "wait": "10m"}]`})
 		for n := range clusters {
-			commands := apitest.Cluster(t, clusterName(n))
-			put := commands[0].(fsm.PutCluster)
-			put.Cluster.Team = fmt.Sprint("team", n%10)
-			put.Cluster.Spec.Class = class.Name
-			put.Cluster.Inherit(class.Spec)
-			if n%10 == 9 {
-				put.Cluster.Labels = map[string]string{"env": "dev"}
-			}
-			f.Commit(put, commands[1], commands[2])
+			f.Commit(goldMember(t, n, class.Spec)...)
 		}
 
 		f.mu.Lock()
@@ -158,15 +165,52 @@ func TestHarmfulChangeHaltsInTheFirstWave(t *testing.T) {
 func TestContinuedRolloutStillWatchesTheOthers(t *testing.T) {
 	withClassFleet(t, 30, func(f classFleet) {
 		const harmful = "idle_in_transaction_session_timeout=30"
-		f.change("idle_in_transaction_session_timeout: 30")
+		f.change("lock_timeout: 1s, idle_in_transaction_session_timeout: 30")
 		f.wantAfter(4*time.Minute, model.FleetHalted, harmful, 1)
 		f.steer("continue")
 		f.wantAfter(time.Hour, model.FleetHalted, harmful, 3)
 
-		f.change("idle_in_transaction_session_timeout: 30s") // the correction replaces the rollout
+		f.change("lock_timeout: 1s, idle_in_transaction_session_timeout: 30s") // the correction replaces the rollout
 		f.wantAfter(time.Hour, model.FleetDone, "idle_in_transaction_session_timeout=30s", 30)
 		f.steer("revert") // to the last version that all have had
 		f.wantAfter(time.Minute, model.FleetDone, "lock_timeout=1s", 30)
+	})
+}
+
+func TestLaterChangeLiftsNoPause(t *testing.T) {
+	withClassFleet(t, 3, func(f classFleet) {
+		f.change("lock_timeout: 2s")
+		f.wantAfter(time.Minute, model.FleetRunning, "lock_timeout=2s", 1)
+		f.steer("pause")
+		f.change("lock_timeout: 2s, jit: off")
+		f.wantAfter(time.Hour, model.FleetPaused, "lock_timeout=2s", 1)
+		f.steer("continue")
+		f.wantAfter(time.Hour, model.FleetDone, "jit=off", 3)
+	})
+}
+
+func TestUndeletedMemberCatchesUp(t *testing.T) {
+	withClassFleet(t, 3, func(f classFleet) {
+		f.Commit(fsm.DeleteCluster{Name: "c001", Keep: 7 * day})
+		f.change("lock_timeout: 2s")
+		f.wantAfter(time.Hour, model.FleetDone, "lock_timeout=2s", 2)
+		f.Commit(fsm.UndeleteCluster{Name: "c001"})
+		f.wantAfter(time.Minute, model.FleetDone, "lock_timeout=2s", 3)
+	})
+}
+
+func TestRolloutOfRestartsWaitsForWindows(t *testing.T) {
+	withClassFleet(t, 2, func(f classFleet) {
+		f.editCluster("c000", func(c *model.Cluster) { c.Spec.MaintenanceWindows = []string{"Wed:02:00-03:00"} })
+		ctx := server.WithCaller(f.t.Context(), model.Caller{Name: "me", Role: model.Admin}, "")
+		if _, err := f.admin.StartRollout(ctx, api.RolloutRequest{Selector: "name=c000"}); err != nil {
+			f.t.Fatal(err)
+		}
+		f.want(time.Minute, "the rollout says that it waits, and has requested nothing", func() bool {
+			r := f.latest()
+			return strings.HasSuffix(r.Progress(), "maintenance window of c000") &&
+				f.State().LastOperation("c000", model.OpRestart).ID == 0
+		})
 	})
 }
 
@@ -233,4 +277,27 @@ func TestIdleWaveIsUntested(t *testing.T) {
 			f.t.Errorf("the wave is %s", outcome)
 		}
 	})
+}
+
+// BenchmarkClassPlan measures the plan of a change of a class, without PostgreSQL's check of the parameters.
+func BenchmarkClassPlan(b *testing.B) {
+	const text = "{apiVersion: acid.zalan.do/v1, kind: PostgresClass, metadata: {name: gold}, " +
+		"spec: {postgresql: {parameters: {lock_timeout: 2s}}}}"
+	for _, clusters := range []int{30, 300} {
+		b.Run(fmt.Sprint(clusters), func(b *testing.B) {
+			backend := apitest.New(b)
+			backend.Commit(fsm.PutClass{Class: model.Class{Name: "gold"}})
+			for n := range clusters {
+				backend.Commit(goldMember(b, n, model.ClassSpec{})...)
+			}
+
+			admin := client.NewInProcess(server.Transport{Handler: backend.LazyAPI()})
+			ctx := client.DryRun(server.WithCaller(b.Context(), model.Caller{Name: "me", Role: model.Admin}, ""))
+			for b.Loop() {
+				if out, err := admin.ApplyClasses(ctx, []byte(text)); err != nil || len(out.Classes[0].Members) != clusters {
+					b.Fatal(out, err)
+				}
+			}
+		})
+	}
 }

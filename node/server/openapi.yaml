@@ -4050,7 +4050,7 @@ components:
         retention: {$ref: '#/components/schemas/Retention', description: in the first repository}
         maintenanceWindows: {type: array, items: {type: string}}
         hba: {type: array, items: {type: string}, description: lines of pg_hba.conf that precede those of a member}
-        fixed: {type: array, items: {type: string}, description: '`fixed` has the paths at and below which a member must have the value of the class, or the default.'}
+        fixed: {type: array, items: {type: string}, description: '`fixed` has the paths at and below which a member must have the value of the class, or the default. It can also have FixedSuperusers.'}
     Classes:
       type: object
       description: Classes is the response to GET /v1/classes.
@@ -7624,6 +7624,7 @@ components:
         changed: {type: object, additionalProperties: {type: string, format: date-time}, description: 'when the change was in effect, by cluster'}
         unhealthy: {type: array, items: {type: string}, description: '`unhealthy` were so when the wave began. They get the change, but are not waited for, and their health is no evidence.'}
         excused: {type: array, items: {type: string}, description: a person has continued despite evidence from them}
+        awaitsWindows: {type: boolean, description: '`awaitsWindows` is true while each cluster that lacks the change waits for its maintenance window.'}
         outcome: {type: string, enum: [passed, untested, accepted]}
     Webhook:
       type: object

@@ -54,8 +54,8 @@ func (h *Handle) OpenForRows(
 	return h.openProfile(ctx, database, session.Agent(name, h.Version.Major).With(extra).ForRows(maxRow))
 }
 
-// OpenForQuery logs in as config.QueryRole, which must exist. Statements time out after timeout, and wait no longer than
-// a second for a lock.
+// OpenForQuery logs in as config.QueryRole, which must exist. Statements time out after timeout, and wait a second at
+// most for a lock.
 func (h *Handle) OpenForQuery(ctx context.Context, database string, timeout time.Duration) (*pgx.Conn, error) {
 	cfg, err := h.localLogin(config.QueryRole, database)
 	if err != nil {

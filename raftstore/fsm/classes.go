@@ -25,6 +25,8 @@ type PutClass struct {
 	Class model.Class `json:"class"`
 }
 
+func (PutClass) minLevel() int { return 2 }
+
 func (c PutClass) check() error { return checkName("name", c.Class.Name, maxHostName) }
 
 func (c PutClass) apply(t *tx) error {

@@ -87,11 +87,7 @@ func (c PutCluster) put(t *tx) error {
 	}
 
 	planned := c.Cluster.Status
-	next.Status.Tuned = planned.Tuned
-	next.Status.Reserved = planned.Reserved
-	next.Status.RemovedRoles = planned.RemovedRoles
-	next.Status.Inherited = planned.Inherited
-	next.Status.Rollback = nil
+	takePlanned(&next.Status, planned)
 
 	if err := cmp.Or(old.CheckManifestSource(next.Source, c.TakeOver), old.CheckNoOwnerChange()); err != nil {
 		return err
@@ -141,6 +137,15 @@ func (c PutCluster) put(t *tx) error {
 		return err
 	}
 	return PutSecrets{Secrets: c.Secrets}.apply(t)
+}
+
+// takePlanned copies the results of planning, which end a rollback.
+func takePlanned(status *model.Status, planned model.Status) {
+	status.Tuned = planned.Tuned
+	status.Reserved = planned.Reserved
+	status.RemovedRoles = planned.RemovedRoles
+	status.Inherited = planned.Inherited
+	status.Rollback = nil
 }
 
 // initialStatus returns the status of a new cluster, before it has ports.

@@ -20,7 +20,9 @@ func (s *State) FleetRollout(name string) (model.FleetRollout, bool) {
 // FleetRollouts returns all, in the order of their last changes.
 func (s *State) FleetRollouts() []model.FleetRollout {
 	all := slices.Collect(values(rows[model.FleetRollout](s.txn, fleetRolloutsTable, "id_prefix", "")))
-	slices.SortStableFunc(all, func(a, b model.FleetRollout) int { return cmp.Compare(a.Revision, b.Revision) })
+	slices.SortStableFunc(all, func(a, b model.FleetRollout) int {
+		return cmp.Or(cmp.Compare(a.Revision, b.Revision), a.Created.Compare(b.Created))
+	})
 	return all
 }
 
@@ -39,6 +41,8 @@ func (s *State) UnfinishedRollout(work model.FleetWork, subject string) (model.F
 type PutFleetRollout struct {
 	Rollout model.FleetRollout `json:"rollout"`
 }
+
+func (PutFleetRollout) minLevel() int { return 2 }
 
 func (c PutFleetRollout) check() error { return checkName("name", c.Rollout.Name, 2*maxHostName) }
 

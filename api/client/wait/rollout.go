@@ -9,7 +9,8 @@ import (
 )
 
 // Rollout waits until a rollout to many clusters no longer runs, and returns it as it was last seen. Unless it is done,
-// it fails: with model.ErrPending if it is paused, and otherwise with model.CodeRefused.
+// it fails: with model.ErrPending if it is paused or waits for maintenance windows, and otherwise with
+// model.CodeRefused.
 func (w Waiter) Rollout(ctx context.Context, name string) (r model.FleetRollout, _ error) {
 	w.hide = func(e model.Event) bool { return !strings.HasPrefix(e.Kind.String(), "waves.") }
 	err := w.Until(ctx, "", 0, func(ctx context.Context) (bool, string, error) {
@@ -19,12 +20,15 @@ func (w Waiter) Rollout(ctx context.Context, name string) (r model.FleetRollout,
 		}
 		r = out.Rollout
 		name = r.Name // that of a class would pass on to its next rollout
-		return r.Phase != model.FleetRunning, "rollout " + name + ": " + r.Progress(), nil
+		return r.Phase != model.FleetRunning || r.AwaitsWindows(), "rollout " + name + ": " + r.Progress(), nil
 	})
 
 	switch {
 	case err != nil || r.Phase == model.FleetDone:
 		return r, err
+	case r.Phase == model.FleetRunning:
+		return r, model.Pendingf("rollout %s: %s", name, r.Progress()).
+			WithHint("it goes on by itself; see pgctl operation list --planned")
 	case r.Phase == model.FleetPaused:
 		return r, model.Pendingf("rollout %s is paused", name).WithHint("run pgctl rollout continue %s", name)
 	case r.Phase == model.FleetHalted && len(r.Evidence) > 0:

@@ -94,7 +94,8 @@ func deviations(c *model.Cluster, facts sqlFacts, sources map[string]api.ObjectS
 		Truncated: max(len(facts.Roles), len(facts.Databases), len(facts.Settings)) > maxFacts,
 	}
 	add := func(source api.ObjectSource, subject, value, declared string) {
-		out.Deviations = append(out.Deviations, api.Deviation{Source: source, Subject: subject, Value: value, Declared: declared})
+		d := api.Deviation{Source: source, Subject: subject, Value: value, Declared: declared}
+		out.Deviations = append(out.Deviations, d)
 	}
 
 	for _, o := range manifest.Origins(c) {

@@ -97,10 +97,10 @@ func (s service) serveQuery(ctx context.Context, _ string, r queryRequest) (out 
 		return err
 	})
 	if pgErr, isRefusal := errors.AsType[*pgconn.PgError](queryErr); isRefusal {
-		return out, model.Errorf(model.CodeRefused, "%.500s (SQLSTATE %.5s)", pgErr.Message, pgErr.Code)
+		return out, model.Errorf(model.CodeInvalid, "%.500s (SQLSTATE %.5s)", pgErr.Message, pgErr.Code)
 	}
 	if queryErr != nil {
-		return out, model.Errorf(model.CodeRefused, "the query has failed: %.200s", queryErr)
+		return out, model.Errorf(model.CodeInvalid, "the query has failed: %.200s", queryErr)
 	}
 	return out, err
 }
@@ -138,6 +138,8 @@ func runQuery(ctx context.Context, pg *control.Handle, r queryRequest) (api.Quer
 		}
 		out.Rows = append(out.Rows, row)
 	}
-	_, err = result.Close()
-	return out, err
+	if _, err := result.Close(); err != nil || len(out.Columns) > 0 {
+		return out, err
+	}
+	return out, errors.New("the statement returns no columns")
 }

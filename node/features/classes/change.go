@@ -22,8 +22,8 @@ const (
 	maxRefusals = 20 // that an error names
 )
 
-// membersBehind returns the clusters of a class that have another version of it. A deleted one cannot be changed; it
-// is behind once it is undeleted, until the class is applied again.
+// membersBehind returns the clusters of a class that have another version of it. A deleted one cannot be changed; see
+// catchUp.
 func membersBehind(state *fsm.State, class model.Class) (all []*model.Cluster) {
 	for c := range state.Clusters() {
 		if c.Spec.Class == class.Name && c.Deleted == nil && !model.IsFollower(c.Name) && !c.Follows(class.Spec) {
@@ -101,8 +101,8 @@ func (s Service) planChange(
 	case isRolling:
 		out.commands = append(out.commands, waves.End(unfinished, model.FleetReplaced)...)
 	}
-	if len(members) == 0 {
-		return out, nil
+	if err := checkRetention(ctx, state, wanted); err != nil || len(members) == 0 {
+		return out, err
 	}
 
 	var err error
@@ -110,27 +110,45 @@ func (s Service) planChange(
 	if err != nil {
 		return out, err
 	}
-	if err := checkRetention(ctx, members, wanted); err != nil {
+
+	rollout := waves.Empty(state, model.FleetClass, wanted.Name)
+	if undone != nil {
+		rollout.Waves = []model.Wave{{Clusters: namesOf(members)}}
+	} else if err := planWaves(state, &rollout, members); err != nil {
 		return out, err
 	}
 
-	rollout := waves.Plan(state, model.FleetClass, wanted.Name, members)
-	if undone != nil {
-		rollout.Waves = []model.Wave{{Clusters: namesOf(members)}}
-	} else {
-		waves.BeginWith(&rollout, canary(state, rollout))
+	before := &old.Spec
+	if isRolling {
+		before = unfinished.Before
+	}
+	if isRolling && unfinished.Phase != model.FleetRunning && before != nil && contains(wanted.Spec, old.Spec, *before) {
+		rollout.Phase = model.FleetPaused
 	}
 	out.plan.Rollout = new(rollout.Clone())
 
-	switch {
-	case undone != nil:
-	case isRolling:
-		rollout.Before = unfinished.Before
-	default:
-		rollout.Before = &old.Spec
+	if undone == nil {
+		rollout.Before = before
 	}
 	out.commands = append(out.commands, waves.Begin(rollout)...)
 	return out, nil
+}
+
+// contains reports whether the version later still has a part of the change from before to held.
+func contains(later, held, before model.ClassSpec) bool {
+	changes := manifest.DiffClass(before, later)
+	return slices.ContainsFunc(manifest.DiffClass(before, held), func(c manifest.Change) bool {
+		return slices.Contains(changes, c)
+	})
+}
+
+// planWaves is like waves.Assign, and begins with one cluster.
+func planWaves(state *fsm.State, rollout *model.FleetRollout, members []*model.Cluster) error {
+	if err := waves.Assign(state, rollout, members); err != nil {
+		return err
+	}
+	waves.BeginWith(rollout, canary(state, *rollout))
+	return nil
 }
 
 func namesOf(clusters []*model.Cluster) (names []string) {
@@ -153,7 +171,9 @@ func canary(state *fsm.State, r model.FleetRollout) string {
 }
 
 // planMembers fails with model.CodeRefused if the version does not suit all members, and names those.
-func (s Service) planMembers(ctx context.Context, members []*model.Cluster, class model.Class) ([]api.ClusterPlan, error) {
+func (s Service) planMembers(
+	ctx context.Context, members []*model.Cluster, class model.Class,
+) ([]api.ClusterPlan, error) {
 	plans := make([]api.ClusterPlan, len(members))
 	failures := make([]error, len(members))
 	asCaller := client.DryRun(server.WithCaller(ctx, server.CallerFrom(ctx), "class "+class.Name))
@@ -181,16 +201,20 @@ func (s Service) planMembers(ctx context.Context, members []*model.Cluster, clas
 }
 
 // checkRetention refuses a version with which members would lose backups, unless the request confirms that.
-func checkRetention(ctx context.Context, members []*model.Cluster, class model.Class) error {
-	affected := slices.DeleteFunc(slices.Clone(members), func(c *model.Cluster) bool {
+func checkRetention(ctx context.Context, state *fsm.State, class model.Class) error {
+	var affected []string
+	for c := range state.Clusters() { // a deleted one would follow after pgctl cluster undelete
 		next := *c.WithoutInherited()
 		next.Inherit(class.Spec)
 		isShorter := model.ClassSpecOf(&next.Spec).Retention.MayExpireMore(model.ClassSpecOf(&c.Spec).Retention)
-		return !isShorter || !c.Spec.Backup.Enabled()
-	})
+		if c.Spec.Class == class.Name && isShorter && c.Spec.Backup.Enabled() {
+			affected = append(affected, c.Name)
+		}
+	}
 	if len(affected) == 0 || server.Confirmed(ctx, class.Name) {
 		return nil
 	}
-	return model.Errorf(model.CodeRefused, "class %s shortens the retention of %.500s, whose older backups would be deleted",
-		class.Name, strings.Join(namesOf(affected), ", ")).WithHint("to accept that, add --confirm %s", class.Name)
+	const shortens = "class %s shortens the retention of %.500s, whose older backups would be deleted"
+	return model.Errorf(model.CodeRefused, shortens, class.Name, strings.Join(affected, ", ")).
+		WithHint("to accept that, add --confirm %s", class.Name)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/node/features/waves"
 	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/raftstore/fsm"
 )
 
@@ -31,8 +32,9 @@ func NewService(env feature.Env, apiHandler http.Handler) Service {
 // New returns the feature.
 func New(s Service) feature.Feature {
 	return feature.Feature{
-		Routes:   s.routes(),
-		Settings: []settings.Declaration{defaultClass},
+		Routes:            s.routes(),
+		LeaderControllers: []service.Controller{catchUp(s.store)},
+		Settings:          []settings.Declaration{defaultClass},
 		Planner: feature.Planner{
 			Complete: []feature.Step{inherit},
 			Verify:   []feature.Step{checkRules},

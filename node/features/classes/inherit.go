@@ -115,7 +115,7 @@ func explain(p *feature.Plan) (warnings []string) {
 	if current != nil && len(p.Changes) == 0 && !reflect.DeepEqual(current.Status.Inherited, wanted.Status.Inherited) {
 		p.Changes = append(p.Changes, manifest.Change{
 			Path: "class", New: wanted.Spec.Class, Effect: manifest.EffectNone,
-			Reason: "its rules change, or which values come from it",
+			Reason: "no value changes; the cluster only records the present version of its class",
 		})
 	}
 	return nil

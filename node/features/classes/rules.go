@@ -11,6 +11,7 @@ import (
 	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/node/features/defaults"
+	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/raftstore/fsm"
 )
 
@@ -38,21 +39,49 @@ func violations(state *fsm.State, c *model.Cluster, class *model.Inheritance) (a
 	if allowed := state.TeamLimits(c.Team).Classes; len(allowed) > 0 && !slices.Contains(allowed, c.Spec.Class) {
 		all = append(all, api.Violation{
 			Cluster: c.Name, Path: model.ClassField, Value: cmp.Or(c.Spec.Class, model.NoClass),
-			Rule: "team " + c.Team + " may use only the classes " + strings.Join(allowed, ", "),
+			Rule: "team " + c.Team + " may use only the classes " + strings.Join(allowed, ", ") +
+				", not " + cmp.Or(c.Spec.Class, model.NoClass),
 		})
 	}
 	if class == nil || len(class.From.Fixed) == 0 {
 		return all
 	}
 
+	add := func(path, value, rule string) {
+		all = append(all, api.Violation{Cluster: c.Name, Path: path, Value: value, Rule: rule + " by class " + c.Spec.Class})
+	}
 	for _, d := range deviations(state, c, class.From) {
 		if isFixed(class.From, d.Path) {
-			all = append(all, api.Violation{
-				Cluster: c.Name, Path: d.Path, Value: d.New, Rule: "is fixed by class " + c.Spec.Class,
-			})
+			add(d.Path, d.New, "is fixed")
+		}
+	}
+	for _, s := range manifest.SessionSettings(&c.Spec) {
+		if isFixed(class.From, model.ParametersField+"."+s.Name) {
+			add(s.Path, s.Value, "is fixed")
+		}
+	}
+	if slices.Contains(class.From.Fixed, model.FixedSuperusers) {
+		for _, role := range superusers(&c.Spec) {
+			add("spec.users."+role, "superuser", "has a superuser's powers, which are ruled out")
 		}
 	}
 	return all
+}
+
+// superusers returns the declared roles that are one, or can become one, sorted.
+func superusers(spec *model.ClusterSpec) (names []string) {
+	isPowerful := func(group string) bool {
+		return slices.Contains([]string{
+			config.DefaultSuperuser, "pg_execute_server_program", "pg_read_server_files", "pg_write_server_files",
+		}, group)
+	}
+	for role, flags := range spec.Roles() {
+		if slices.Contains(flags, "SUPERUSER") || slices.ContainsFunc(spec.RoleOptions[role].MemberOf, isPowerful) {
+			names = append(names, role)
+		}
+	}
+	slices.Sort(names)
+	return names
 }
 
 func isFixed(class model.ClassSpec, path string) bool {

@@ -88,7 +88,10 @@ func (p *pass) beginRollout(ctx context.Context, declared []Declaration, files [
 		}
 	}
 	if len(members) > 0 {
-		rollout := waves.Plan(p.store.State(), model.FleetCommit, p.sync.Config.Name, members)
+		rollout := waves.Empty(p.store.State(), model.FleetCommit, p.sync.Config.Name)
+		if err := waves.Assign(state, &rollout, members); err != nil {
+			return err
+		}
 		rollout.Commit = p.commit
 		if next.isPaused {
 			rollout.Phase = model.FleetPaused
@@ -132,10 +135,13 @@ func (c commitEffect) decide(earlier *model.FleetRollout) commitPlan {
 		members = slices.DeleteFunc(members, func(name string) bool { return earlier.WaveOf(name) == earlier.Current() })
 	}
 
-	isStillHeld := slices.ContainsFunc(members, earlier.Holds)
+	isStillHeld := slices.ContainsFunc(members, func(name string) bool {
+		return earlier.Holds(name) && earlier.Waves[earlier.WaveOf(name)].Changed[name].IsZero()
+	})
 	if len(members) < 2 && !isStillHeld {
 		members = nil
 	}
 	// A later commit contains the earlier, so it must not lift the halt of that.
-	return commitPlan{endsEarlier: isRolling, members: members, isPaused: isStillHeld && earlier.Phase != model.FleetRunning}
+	isPaused := isStillHeld && earlier.Phase != model.FleetRunning
+	return commitPlan{endsEarlier: isRolling, members: members, isPaused: isPaused}
 }

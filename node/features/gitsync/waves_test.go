@@ -12,7 +12,8 @@ import (
 func TestHowACommitProceeds(t *testing.T) {
 	earlier := func(phase model.FleetPhase) model.FleetRollout {
 		return model.FleetRollout{Name: "infra-1", Phase: phase, Waves: []model.Wave{
-			{Clusters: []string{"a"}, Began: time.Unix(1, 0)}, {Clusters: []string{"b", "c"}},
+			{Clusters: []string{"a"}, Began: time.Unix(1, 0), Changed: map[string]time.Time{"a": time.Unix(2, 0)}},
+			{Clusters: []string{"b", "c"}},
 		}}
 	}
 	names := strings.Fields
@@ -43,7 +44,12 @@ func TestHowACommitProceeds(t *testing.T) {
 			want:   commitPlan{endsEarlier: true},
 		},
 		{
-			name: "its correction", earlier: earlier(model.FleetHalted),
+			name: "the revert of a paused one", earlier: earlier(model.FleetPaused),
+			commit: commitEffect{touched: names("a b c"), changed: names("a")},
+			want:   commitPlan{endsEarlier: true},
+		},
+		{
+			name: "a correction", earlier: earlier(model.FleetHalted),
 			commit: commitEffect{touched: names("a b c"), changed: names("a b c")},
 			want:   commitPlan{endsEarlier: true, members: names("b c"), isPaused: true},
 		},

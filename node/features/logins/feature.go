@@ -28,7 +28,7 @@ func New(env feature.Env) feature.Feature {
 	}
 
 	return feature.Feature{
-		Planner: feature.Planner{Prepare: []feature.Step{checkHostTLS}},
+		Planner: feature.Planner{Prepare: []feature.Step{checkHostTLS}, Review: []feature.ReviewFunc{showGeneratedRules}},
 		Secrets: secrets.Checks{Clusters: ldapUses},
 		Hooks:   feature.Hooks{Instance: instance.Hooks{LDAPOption: option}},
 	}

@@ -41,6 +41,8 @@ func (s *sufferers) note(c *model.Cluster, status api.ClusterStatus) {
 		next := cause(p.Code)
 		if p.Host != "" {
 			next = cause("host " + p.Host)
+		} else if len(p.WaitingFor) == 1 {
+			next = cause("host " + p.WaitingFor[0].Host)
 		}
 		if p.Severity != model.SeverityInfo && !slices.Contains(found.causes, next) {
 			found.causes = append(found.causes, next)

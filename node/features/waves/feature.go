@@ -32,7 +32,9 @@ type Change struct {
 type StatusFunc func(*fsm.State, *model.Cluster) api.ClusterStatus
 
 // New returns the feature. changes has the kinds of work that other features contribute.
-func New(env feature.Env, apiHandler http.Handler, status StatusFunc, changes map[model.FleetWork]Change) feature.Feature {
+func New(
+	env feature.Env, apiHandler http.Handler, status StatusFunc, changes map[model.FleetWork]Change,
+) feature.Feature {
 	rest := client.NewInProcess(server.Transport{Handler: apiHandler})
 	changes[model.FleetRestart] = restarts(rest)
 	changes[model.FleetUpgrade] = restarts(rest)

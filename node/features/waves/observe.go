@@ -83,7 +83,9 @@ func (r *runner) observeUnchanged(
 func isRunning(c *model.Cluster) bool { return c.Spec.Instances > 0 && c.Deleted == nil }
 
 // observe leaves out the time from began to changed, which has the rollout's own restarts.
-func (r *runner) observe(ctx context.Context, cluster string, began, changed, now time.Time) (o observation, err error) {
+func (r *runner) observe(
+	ctx context.Context, cluster string, began, changed, now time.Time,
+) (o observation, err error) {
 	before, err := r.minutes(ctx, cluster, began.Add(-usualTime), began)
 	if err != nil {
 		return o, err

@@ -1,6 +1,7 @@
 package waves
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -73,20 +74,28 @@ func waitOf(state *fsm.State, text string) time.Duration {
 // AreDeclared reports whether the installation has declared waves.
 func AreDeclared(state *fsm.State) bool { return len(declaredWaves.Get(state.SettingValue)) > 0 }
 
-// Plan returns a rollout that is yet to be stored. Each cluster is in the first declared wave that selects it, or else
-// in a last one. Empty waves are left out.
-func Plan(state *fsm.State, work model.FleetWork, subject string, clusters []*model.Cluster) model.FleetRollout {
-	name := string(work)
-	if subject != "" {
-		name = subject
-	}
-	r := model.FleetRollout{
-		Name: name + "-" + strconv.FormatUint(state.Index(), 10), Work: work, Subject: subject, Phase: model.FleetRunning,
+// Empty returns a rollout that has no waves yet, and is not stored.
+func Empty(state *fsm.State, work model.FleetWork, subject string) model.FleetRollout {
+	name := cmp.Or(subject, string(work)) + "-" + strconv.FormatUint(state.Index(), 10)
+	return model.FleetRollout{Name: name, Work: work, Subject: subject, Phase: model.FleetRunning}
+}
+
+// Assign puts each cluster into the first declared wave that selects it, or else into a last one. Empty waves are left
+// out. It fails with model.CodeRefused if a wave names a label that no cluster has, since a typo would merge waves.
+func Assign(state *fsm.State, r *model.FleetRollout, clusters []*model.Cluster) error {
+	var all []*model.Cluster
+	for c := range state.Clusters() {
+		all = append(all, &c)
 	}
 
 	left := slices.Clone(clusters)
-	for _, declared := range append(declaredWaves.Get(state.SettingValue), declaredWave{}) {
+	for n, declared := range append(declaredWaves.Get(state.SettingValue), declaredWave{}) {
 		s, _ := selector.Parse(declared.Selector) // checked when it was stored; the last one selects all
+		if err := s.CheckLabels(all); err != nil {
+			return model.Errorf(model.CodeRefused, "wave %d of the setting %s: %s", n+1, declaredWaves.Name,
+				model.Message(err)).WithHint("correct the setting, or label the clusters")
+		}
+
 		wave := model.Wave{Wait: waitOf(state, declared.Wait)}
 		left = slices.DeleteFunc(left, func(c *model.Cluster) bool {
 			isInWave := s.Matches(c)
@@ -99,7 +108,7 @@ func Plan(state *fsm.State, work model.FleetWork, subject string, clusters []*mo
 			r.Waves = append(r.Waves, wave)
 		}
 	}
-	return r
+	return nil
 }
 
 // BeginWith moves some clusters of r into a wave of their own, before all others and with the wait of the first.
@@ -120,16 +129,16 @@ func BeginWith(r *model.FleetRollout, clusters ...string) {
 
 // Begin returns the commands that store a planned rollout.
 func Begin(r model.FleetRollout) []fsm.Command {
-	return record(r, model.SeverityInfo, model.EventWavesBegan, "rollout %s is %s: %s", r.Name, r.Phase, r.Progress())
+	return record(r, model.EventWavesBegan, "rollout %s is %s: %s", r.Name, r.Phase, r.Progress())
 }
 
 // End returns the commands that end an unfinished rollout in the given phase.
 func End(r model.FleetRollout, phase model.FleetPhase) []fsm.Command {
 	r.Phase = phase
-	return record(r, model.SeverityInfo, model.EventWavesEnded, "rollout %s is %s", r.Name, phase)
+	return record(r, model.EventWavesEnded, "rollout %s is %s", r.Name, phase)
 }
 
 // record returns the commands that store r with an event. All teams can read that, so it must name no cluster.
-func record(r model.FleetRollout, severity model.Severity, kind model.EventKind, format string, args ...any) []fsm.Command {
-	return []fsm.Command{fsm.PutFleetRollout{Rollout: r}, fsm.Eventf("", severity, kind, format, args...)}
+func record(r model.FleetRollout, kind model.EventKind, format string, args ...any) []fsm.Command {
+	return []fsm.Command{fsm.PutFleetRollout{Rollout: r}, fsm.Eventf("", model.SeverityInfo, kind, format, args...)}
 }

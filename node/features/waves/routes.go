@@ -129,8 +129,11 @@ func (h handlers) start(w http.ResponseWriter, r *http.Request, request api.Roll
 	if request.Upgrade {
 		work = model.FleetUpgrade
 	}
-	rollout := Plan(view.State, work, "", clusters)
+	rollout := Empty(view.State, work, "")
 	rollout.Now = request.Now
+	if err := Assign(view.State, &rollout, clusters); err != nil {
+		return err
+	}
 	return h.commit(w, r, rollout, Begin(rollout))
 }
 
@@ -158,7 +161,7 @@ func (h handlers) steer(decide func(*model.FleetRollout) error) server.HandlerFu
 			next.Before = nil
 			return server.WriteJSON(w, view.Meta, api.RolloutResult{Meta: view.Meta, Rollout: next})
 		}
-		return h.commit(w, r, next, record(next, model.SeverityInfo, model.EventWavesSteered,
+		return h.commit(w, r, next, record(next, model.EventWavesSteered,
 			"an operator has set rollout %s to %s", next.Name, next.Phase))
 	}
 }

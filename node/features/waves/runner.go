@@ -118,8 +118,11 @@ func (r *runner) beginWave(state *fsm.State, rollout model.FleetRollout) []fsm.C
 func (r *runner) advance(ctx context.Context, state *fsm.State, rollout model.FleetRollout) ([]fsm.Command, error) {
 	at := rollout.Current()
 	w := &rollout.Waves[at]
-	changedBefore := len(w.Changed)
+	changedBefore, awaitedWindows := len(w.Changed), w.AwaitsWindows
 	evidence := r.changeClusters(ctx, state, &rollout)
+	w.AwaitsWindows = len(w.Awaited()) > 0 && !slices.ContainsFunc(w.Awaited(), func(name string) bool {
+		return !r.awaitsWindow(state, &rollout, name)
+	})
 
 	now := time.Now()
 	isOver := len(w.Awaited()) == 0 && !now.Before(w.WatchedUntil()) && len(r.unhealthySince) == 0
@@ -138,12 +141,23 @@ func (r *runner) advance(ctx context.Context, state *fsm.State, rollout model.Fl
 		return halt(rollout, evidence), nil
 	case isOver:
 		w.Outcome = outcomeOf(w, tested)
-		return record(rollout, model.SeverityInfo, model.EventWaveEnded, "wave %d of %d of rollout %s has ended: %s",
+		return record(rollout, model.EventWaveEnded, "wave %d of %d of rollout %s has ended: %s",
 			at+1, len(rollout.Waves), rollout.Name, w.Outcome), nil
-	case len(w.Changed) > changedBefore:
+	case len(w.Changed) > changedBefore || w.AwaitsWindows != awaitedWindows:
 		return []fsm.Command{fsm.PutFleetRollout{Rollout: rollout}}, nil
 	}
 	return nil, nil
+}
+
+// awaitsWindow reports whether a cluster needs a restart, which cannot begin now.
+func (r *runner) awaitsWindow(state *fsm.State, rollout *model.FleetRollout, name string) bool {
+	c, _ := state.Cluster(name)
+	m := r.Status(state, &c).Maintenance
+	isRestart := rollout.Work == model.FleetRestart || rollout.Work == model.FleetUpgrade
+	if isRestart && m == nil { // it is requested only in the window
+		return !rollout.Now && state.Maintenance().WindowWait(&c, time.Now()) != nil
+	}
+	return m.WaitsFor(model.WaitWindow) || (isRestart && !rollout.Now && !m.Running && m.WindowWait() != nil)
 }
 
 func outcomeOf(w *model.Wave, tested bool) model.WaveOutcome {

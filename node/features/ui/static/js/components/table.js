@@ -120,6 +120,7 @@ function keepFitting(frame, isNew) {
 }
 
 const collator = new Intl.Collator("en", { numeric: true });
+/** @param {{numeric?: boolean, class?: string}} column */
 const classOf = (column) => [column.numeric && "numeric", column.class].filter(Boolean).join(" ");
 
 /**

@@ -11,6 +11,7 @@ const TONES = { running: "info", done: "good", halted: "bad" };
 
 /** @param {API.FleetRollout} rollout */
 function progress({ waves, evidence }) {
+  /** @type {(wave: API.Wave, n: number) => string} */
   const describe = (wave, n) =>
     `wave ${n + 1}: ${wave.outcome ?? `${Object.keys(wave.changed ?? {}).length} of ${wave.clusters.length} changed`}`;
   return [
