@@ -107,7 +107,7 @@ func TestWavesOnRealServers(t *testing.T) {
 	mustRun(t, "system", "setting", "set", "rollout.wait", "1s")
 	mustRun(t, "restart", "-l", "class=gold", "--yes")
 	for _, name := range []string{"first", "second"} {
-		waitForResult(t, dsn(t, name), "select now() - pg_postmaster_start_time() < '1 min'", "true")
+		waitForResult(t, dsn(t, name), "select (now() - pg_postmaster_start_time() < '1 min')::text", "true")
 	}
 	checkNoDataLoss(t, w)
 }

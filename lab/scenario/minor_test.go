@@ -1,9 +1,11 @@
 package scenario_test
 
 import (
+	"errors"
 	"fmt"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -90,6 +92,43 @@ func TestMinorUpgrade(t *testing.T) {
 	stopWriter()
 	if n := outdated(); n != 0 {
 		t.Errorf("%d instances still run the old release", n)
+	}
+}
+
+// TestMinorUpgradeInWaves has a rollout restart two clusters in the declared order. It runs with PGCTL_LAB=all.
+func TestMinorUpgradeInWaves(t *testing.T) {
+	requireFullLab(t)
+	w, lab := startBareLab(t, "pgctl-waves", 1)
+	list, _, _ := strings.Cut(hostList(), "  - {name: h2")
+	w.mustRunSSH("up", "-f", w.write("hosts.yaml", list))
+	for _, name := range []string{"prod", "trial"} {
+		w.mustRun("apply", "-f", w.write(name+".yaml", strings.Replace(manifest(name), "Instances: 3", "Instances: 1", 1)))
+	}
+	w.mustRun("system", "setting", "set", "rollout.waves", `[{"selector": "name=trial", "wait": "40s"}]`)
+	w.mustRun("system", "setting", "set", "rollout.wait", "1s")
+	const startTime = "select pg_postmaster_start_time()"
+	prodStarted, trialStarted := w.mustSQL("prod", startTime), w.mustSQL("trial", startTime)
+
+	w.shell("h1", w.packNewer("postgresql-15", filepath.Join(lab.SharedDir(), "newer")))
+	out := w.upgradeOutsideWindow()
+	rollout := regexp.MustCompile(`upgrade-\d+`).FindString(out)
+	if again := w.upgradeOutsideWindow(); rollout == "" || !strings.Contains(again, rollout) {
+		t.Fatalf("both runs must name the same rollout:\n%s\n%s", out, again)
+	}
+
+	w.poll(time.Minute, "the first wave", func() error {
+		if out := w.mustRun("rollout", "show", rollout); !strings.Contains(out, "wave 1 of 2: 1 of 1 changed") {
+			return errors.New(out)
+		}
+		return nil
+	})
+	w.wantSQL("prod", startTime, prodStarted)
+	w.mustRun("rollout", "wait", rollout)
+	if w.mustSQL("prod", startTime) == prodStarted || w.mustSQL("trial", startTime) == trialStarted {
+		t.Error("not both clusters have restarted")
+	}
+	if out := w.mustRunSSH("upgrade", "minor"); !strings.Contains(out, "nothing to do") {
+		t.Errorf("something is left:\n%s", out)
 	}
 }
 
