@@ -24,7 +24,7 @@ const (
 )
 
 func dsnCommand() *command {
-	return clientCommand(&command{
+	return selectingCommand(&command{
 		Name: "dsn", ArgsUsage: "[CLUSTER...]", Usage: "print a connection string or service file, without the password",
 		Description: withExamples(
 			"The string remains valid after a failover. It uses the cluster's virtual IP or DNS name if there\n"+

@@ -12,8 +12,8 @@ import (
 	"github.com/pgctl/pgctl/raftstore/fsm"
 )
 
-// catchUp returns the leader controller that begins a rollout for the members that have missed one, as a deleted cluster
-// does. It has a key for each class that has such members.
+// catchUp returns the leader controller that begins a rollout for the members that have missed one, as a deleted
+// cluster does. It has a key for each class that has such members.
 func catchUp(store fsm.Store) service.Controller {
 	return service.Controller{
 		Name: "class-catch-up", Topics: []fsm.Topic{fsm.ClustersTopic, fsm.FleetRolloutsTopic}, Pause: time.Second,
