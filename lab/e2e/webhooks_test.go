@@ -10,7 +10,9 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/pgctl/pgctl/api"
@@ -214,4 +216,50 @@ func followProblem(t *testing.T, cluster string) {
 	wantOutput(t, metrics, fmt.Sprintf(series, cluster, code))
 
 	mustRun(t, "cluster", "resume", cluster)
+}
+
+// The chat of the installation hears of a lost host with many standbys in one line, and of its end in another.
+func TestLostHostIsOneMessage(t *testing.T) {
+	rareCase(t, "monitoring")
+
+	var mu sync.Mutex
+	var lines []string
+	chat := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		var message struct{ Text string }
+		_ = json.NewDecoder(r.Body).Decode(&message) // the test then misses its lines
+		mu.Lock()
+		defer mu.Unlock()
+		lines = append(lines, strings.Split(message.Text, "\n")...)
+	}))
+	defer chat.Close()
+	heard := func(text string) []string {
+		mu.Lock()
+		defer mu.Unlock()
+		return slices.DeleteFunc(slices.Clone(lines), func(line string) bool { return !strings.Contains(line, text) })
+	}
+
+	const clusters = 6
+	var manifests []string
+	for n := range clusters {
+		manifests = append(manifests, manifest(fmt.Sprint("many", n), len(playgroundHosts)))
+	}
+	apply(t, strings.Join(manifests, "---\n"))
+	if out, err := runCLI(chat.URL, "system", "webhook", "set", "--installation", "--url-file", "-"); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+
+	host := playgroundHosts[len(playgroundHosts)-1]
+	killHost(t, host)
+	eventuallyWithin(t, 2*waitTimeout, "the beginning", func() (bool, string) {
+		return len(heard("6 clusters (team acme) (problem.began)")) > 0, fmt.Sprint(heard(""))
+	})
+	mustRun(t, "dev", "start", host)
+	eventuallyWithin(t, 3*waitTimeout, "the end", func() (bool, string) {
+		return len(heard("many clusters with host "+host+" has ended")) > 0, fmt.Sprint(heard(""))
+	})
+
+	t.Logf("the chat has got:\n%s", strings.Join(heard(""), "\n"))
+	if len(heard("standby-unreachable:")) != 1 || len(heard("(problem.ended)")) != 1 {
+		t.Error("the problem and its end must be one line each")
+	}
 }
