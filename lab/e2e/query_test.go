@@ -33,6 +33,8 @@ func TestQuestionsToAllClusters(t *testing.T) {
 	}
 	wantOutput(t, strings.Join(strings.Fields(mustRun(t, query("show work_mem")...)), " "),
 		"CLUSTER work_mem one 5MB two 4MB")
+	const timeouts = "select current_setting('lock_timeout') || '/' || current_setting('statement_timeout')"
+	wantOutput(t, mustRun(t, query(timeouts, "one")...), "9s/0") // those of the cluster
 	waitForOutput(t, []string{"events", "two", "--audit"}, "asker", "show work_mem")
 	viewer := createToken(t, "onlooker", "--role", "viewer")
 	wantOutput(t, mustFail(t, "", "cluster", "query", "--token-file", viewer, "--sql", "select 1"), "permission denied")

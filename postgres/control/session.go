@@ -3,7 +3,6 @@ package control
 import (
 	"context"
 	"errors"
-	"fmt"
 	"strings"
 	"time"
 
@@ -54,17 +53,13 @@ func (h *Handle) OpenForRows(
 	return h.openProfile(ctx, database, session.Agent(name, h.Version.Major).With(extra).ForRows(maxRow))
 }
 
-// OpenForQuery logs in as config.QueryRole, which must exist. Statements time out after timeout, and wait a second at
-// most for a lock.
-func (h *Handle) OpenForQuery(ctx context.Context, database string, timeout time.Duration) (*pgx.Conn, error) {
+// OpenForQuery logs in as config.QueryRole, which must exist. The caller must limit the time of its statements.
+func (h *Handle) OpenForQuery(ctx context.Context, database string) (*pgx.Conn, error) {
 	cfg, err := h.localLogin(config.QueryRole, database)
 	if err != nil {
 		return nil, err
 	}
-	return session.Open(ctx, cfg, session.Outside("pgctl-query").With(session.Settings{
-		"statement_timeout": fmt.Sprint(timeout.Milliseconds()), "lock_timeout": "1s",
-		"search_path": "pg_catalog, public", // where extensions such as pg_stat_statements are
-	}))
+	return session.Open(ctx, cfg, session.Query())
 }
 
 // openProfile connects over the Unix socket and verifies that it reached this instance's data directory.

@@ -180,6 +180,15 @@ func Outside(application string) Profile {
 	return p
 }
 
+// Query is for a person's statement, which may ask for any parameter. So it sets as few as it can, and no timeout.
+func Query() Profile {
+	return Profile{settings: Settings{
+		"application_name": "pgctl-query",
+		"client_encoding":  "UTF8",
+		"search_path":      "pg_catalog, public", // where extensions such as pg_stat_statements are
+	}}
+}
+
 // Migration is like Outside, for either side of a logical copy. It has no timeouts, and commits wait for standbys. For
 // a superuser, it fires no triggers and logs no statements.
 func Migration(application string) Profile {

@@ -99,6 +99,9 @@ func (s service) serveQuery(ctx context.Context, _ string, r queryRequest) (out 
 	if pgErr, isRefusal := errors.AsType[*pgconn.PgError](queryErr); isRefusal {
 		return out, model.Errorf(model.CodeInvalid, "%.500s (SQLSTATE %.5s)", pgErr.Message, pgErr.Code)
 	}
+	if pgconn.Timeout(queryErr) {
+		return out, model.Errorf(model.CodeInvalid, "the query has failed: statement timeout after %s", r.Timeout)
+	}
 	if queryErr != nil {
 		return out, model.Errorf(model.CodeInvalid, "the query has failed: %.200s", queryErr)
 	}
@@ -107,10 +110,7 @@ func (s service) serveQuery(ctx context.Context, _ string, r queryRequest) (out 
 
 func runQuery(ctx context.Context, pg *control.Handle, r queryRequest) (api.QueryResult, error) {
 	out := api.QueryResult{Cluster: r.Cluster, Columns: []string{}, Rows: [][]*string{}}
-	ctx, cancel := context.WithTimeout(ctx, r.Timeout+2*time.Second) // PostgreSQL's own timeout says more
-	defer cancel()
-
-	conn, err := pg.OpenForQuery(ctx, r.Database, r.Timeout)
+	conn, err := pg.OpenForQuery(ctx, r.Database)
 	if err != nil {
 		return out, err
 	}
@@ -119,6 +119,9 @@ func runQuery(ctx context.Context, pg *control.Handle, r queryRequest) (api.Quer
 		return out, err
 	}
 
+	// With statement_timeout, SHOW would not give the value that the cluster has. endQuerySQL ends what still runs.
+	ctx, cancel := context.WithTimeout(ctx, r.Timeout)
+	defer cancel()
 	result := conn.PgConn().ExecParams(ctx, r.SQL, nil, nil, nil, nil) // this protocol admits only one statement
 	for _, field := range result.FieldDescriptions() {
 		out.Columns = append(out.Columns, field.Name)
