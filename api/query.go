@@ -13,6 +13,8 @@ type QueryRequest struct {
 	SQL      string `json:"sql"`                // one statement, of at most 16 KiB
 	Database string `json:"database,omitempty"` // default: postgres
 	Timeout  string `json:"timeout,omitempty"`  // default: 10s; at most 1m
+	// OwnLogin logs in as the person who asks, with the token of this request. The cluster gets to see the token.
+	OwnLogin bool `json:"ownLogin,omitempty"`
 }
 
 // Check returns the time limit of r, or an error with model.CodeInvalid.

@@ -50,10 +50,19 @@ type TeamUsage struct {
 	Storage    Quota  `json:"storage"` // bytes of the declared volumes
 	// UsedBytes is the data and WAL of all instances, as they have last reported it.
 	UsedBytes int64 `json:"usedBytes"`
-	// Unmeasured is the number of instances that UsedBytes lacks, because they have not reported their volumes yet.
+	// UsedCPU is the mean millicores of about the last day. A restart of a daemon begins the mean of its host again.
+	UsedCPU int64 `json:"usedCPU"`
+	// UsedMemoryBytes is the shared buffers and the private memory of the running instances, without the page cache.
+	UsedMemoryBytes int64 `json:"usedMemoryBytes"`
+	// Unmeasured is the number of instances that the use lacks, because their hosts have not reported it.
 	Unmeasured int `json:"unmeasured,omitempty"`
-	// GrowthBytes is by how much one copy of each cluster grows in a week, between its oldest backup and its newest.
-	// It counts the clusters whose backups span at least a day, and is absent if there are none.
+	// BackupBytes is the size of backups and archived WAL in all repositories, also of purged clusters. It is measured
+	// hourly and after each backup.
+	BackupBytes int64 `json:"backupBytes"`
+	// UnmeasuredSeries is the number of series that BackupBytes lacks, because no host that answers has measured them.
+	UnmeasuredSeries int `json:"unmeasuredSeries,omitempty"`
+	// GrowthBytes is by how much one copy of each cluster grows in 30 days, at the rate between its oldest backup and
+	// its newest. It counts the clusters whose backups span at least a day, and is absent if there are none.
 	GrowthBytes *int64 `json:"growthBytes,omitempty"`
 }
 

@@ -68,6 +68,7 @@ type instance struct {
 
 	growth []statementGrowth // that load has not counted yet
 	load   loadCounter
+	use    useMeter
 
 	blockers blockerFinder
 
@@ -272,6 +273,7 @@ func (i *instance) merge(r queryResult, now time.Time) {
 	if r.statistics != nil {
 		i.header.Statistics = &r.statistics.Statistics
 		i.header.MaxConnections = r.statistics.MaxConnections
+		i.use.sharedBuffers = r.statistics.SharedBuffers
 		i.totals.Commits = add(i.totals.Commits, r.statistics.newCommits)
 		i.totals.Rollbacks = add(i.totals.Rollbacks, r.statistics.newRollbacks)
 		i.totals.WAL = r.statistics.Position

@@ -102,6 +102,7 @@ type instanceMoment struct {
 	totals      Totals
 	watchedAt   *atomic.Int64
 	load        pgview.CurrentLoad
+	use         useMeter
 	logins      Logins
 	blockers    model.Blockers
 }
@@ -216,6 +217,7 @@ func (l *loop) sample(ctx context.Context, now time.Time) {
 		if i.publishLogins() {
 			loginsChanged = true
 		}
+		i.use.add(i.totals.CPU, now)
 		if complete := i.load.count(i, now, &m.host); complete != nil {
 			l.minutes = append(l.minutes, complete)
 		}
@@ -227,6 +229,7 @@ func (l *loop) sample(ctx context.Context, now time.Time) {
 			totals:      i.totals,
 			watchedAt:   &i.watchedAt,
 			load:        i.load.recent,
+			use:         i.use,
 			logins:      i.logins,
 			blockers:    i.blockers.found,
 		}

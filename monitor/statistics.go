@@ -15,6 +15,7 @@ import (
 type statistics struct {
 	pgview.Statistics
 	MaxConnections int    `json:"maxConnections"`
+	SharedBuffers  int64  `json:"sharedBuffers"` // bytes
 	Turnover       int64  `json:"turnover"`
 	XIDAge         int64  `json:"xidAge"`
 	MultiXactAge   int64  `json:"multiXactAge"`
@@ -58,6 +59,7 @@ select json_build_object(
 	'role', case when pg_is_in_recovery() then 'standby' else 'primary' end,
 	'startTime', pg_postmaster_start_time(),
 	'maxConnections', current_setting('max_connections')::int,
+	'sharedBuffers', pg_size_bytes(current_setting('shared_buffers')),
 	'position', lsn - '0/0',
 	'replayLagBytes', case when pg_is_in_recovery() and pg_last_wal_receive_lsn() is not null
 		then greatest(pg_last_wal_receive_lsn() - lsn, 0) end,

@@ -43,11 +43,19 @@ type ReadBack struct {
 	Peers   []datacopy.Peer `json:"peers,omitempty"`
 }
 
+// ReadBackResult is the report of a ReadBack.
+type ReadBackResult struct {
+	// Series is that of the job, with new Files and, if it has ended, with the result of the check.
+	model.Series
+	// StoredBytes is the size of its base backups, logical backups and WAL in the repository.
+	StoredBytes int64 `json:"storedBytes"`
+}
+
 // Name implements backup.Job.
 func (ReadBack) Name() string { return "read-back" }
 
-// Run implements backup.Job. It reports b.Series with new Files and, if b.Ended, with the result of the check.
-func (b ReadBack) Run(ctx context.Context, report func(model.Series)) (err error) {
+// Run implements backup.Job.
+func (b ReadBack) Run(ctx context.Context, report func(ReadBackResult)) (err error) {
 	RaiseMemoryLimit()
 	d := donors{dataDir: b.DataDir, peers: b.Peers}
 	d.Repository, err = Open(b.Access, b.Path)
@@ -66,14 +74,34 @@ func (b ReadBack) Run(ctx context.Context, report func(model.Series)) (err error
 	}
 
 	found := &b.Series
-	found.Files, err = b.check(ctx, d)
+	j := &backReader{limiter: datacopy.NewLimiter(b.Rate)}
+	found.Files, err = b.check(ctx, j, d)
 	if err == nil && b.Ended && len(found.Backups) > 0 {
 		found, err = d.Repository.checkEnded(*found)
 	}
+	if err != nil {
+		return err
+	}
+
+	stored, err := j.storedBytes()
 	if err == nil {
-		report(*found)
+		report(ReadBackResult{Series: *found, StoredBytes: stored})
 	}
 	return err
+}
+
+// storedBytes returns the size of the directories that have needed files.
+func (j *backReader) storedBytes() (total int64, _ error) {
+	for dir := range j.files {
+		sizes, err := j.Repository.Sizes(dir)
+		if err != nil {
+			return 0, err
+		}
+		for _, size := range sizes {
+			total += size
+		}
+	}
+	return total, nil
 }
 
 // checkEnded carries out a Check of a series that has no primary.
@@ -96,8 +124,7 @@ type backReader struct {
 	files   map[string][]string // the sorted names of all that are needed, by directory
 }
 
-func (b ReadBack) check(ctx context.Context, d donors) (summary model.FileChecks, err error) {
-	j := &backReader{limiter: datacopy.NewLimiter(b.Rate)}
+func (b ReadBack) check(ctx context.Context, j *backReader, d donors) (summary model.FileChecks, err error) {
 	j.repairer, err = newRepairer(d)
 	if err != nil {
 		return summary, err

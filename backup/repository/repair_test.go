@@ -53,7 +53,7 @@ func (s *store) readBack(job ReadBack) (found model.FileChecks) {
 		job.Interval = time.Nanosecond
 		job.Limit = time.Hour
 	}
-	check(s.T, job.Run(s.Context(), func(series model.Series) { found = series.Files }))
+	check(s.T, job.Run(s.Context(), func(result ReadBackResult) { found = result.Files }))
 	return found
 }
 

@@ -17,20 +17,25 @@ func queryCommand() *command {
 		Description: withExamples(
 			"Runs one statement on each primary, as a role that has only pg_monitor. It sees catalogs, settings and\n"+
 				"statistics, but no table that is not public. Needs an operator, and is audited. Without CLUSTER, it\n"+
-				"asks all that are not stopped. If one does not answer, it is named, and the exit status is 1.",
+				"asks all that are not stopped. If one does not answer, it is named, and the exit status is 1.\n"+
+				"After pgctl context login --oidc, --own-login sends your token to each cluster, and reads as you.",
 			"pgctl cluster query --sql 'show work_mem'",
 			"pgctl cluster query -l env=prod --sql 'select max(age(datfrozenxid)) from pg_database'"),
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "sql", Usage: "run `STATEMENT`"},
 			databaseFlag("run it in `DATABASE` (default: postgres)"),
 			&cli.StringFlag{Name: "time-limit", Value: "10s", Usage: "cancel it in a cluster after `DURATION`, at most 1m"},
+			&cli.BoolFlag{Name: "own-login", Usage: "log in as yourself, except where you are a superuser"},
 		},
 		Prints: []any{api.Answers[api.QueryResult]{}},
 	}, query)
 }
 
 func query(ctx context.Context, s *session, args []string) error {
-	request := api.QueryRequest{SQL: s.String("sql"), Database: s.String("database"), Timeout: s.String("time-limit")}
+	request := api.QueryRequest{
+		SQL: s.String("sql"), Database: s.String("database"), Timeout: s.String("time-limit"),
+		OwnLogin: s.Bool("own-login"),
+	}
 	if _, err := request.Check(); err != nil {
 		return err
 	}

@@ -31,11 +31,12 @@ func teamListCommand() *command {
 
 func teamUsageCommand() *command {
 	return clientCommand(&command{
-		Name: "usage", Usage: "show what each team reserves, beside its limits",
+		Name: "usage", Usage: "show what each team reserves and uses, beside its limits",
 		Description: withExamples(
 			"CPUS, MEMORY and STORAGE are what the manifests reserve, also those of stopped and deleted clusters.\n"+
-				"USED is the data and WAL of all instances. WEEKLY GROWTH is that of the backups' size, from the oldest\n"+
-				"to the newest. The setting team_limits has the limits.",
+				"The setting team_limits has the limits. Of what is used, CPUS is the mean of about a day, MEMORY is\n"+
+				"without the page cache, DISK is the data and WAL of all instances, and BACKUPS includes archived WAL.\n"+
+				"GROWTH is that of one copy of the data in 30 days, at the rate from the oldest backup to the newest.",
 			"pgctl access team usage", "pgctl access team usage -o json"),
 		Prints: []any{api.TeamUsages{}},
 	}, showAction((*client.Client).TeamUsage, printTeamUsage))
@@ -84,19 +85,33 @@ func printTeams(s *session, out api.Teams) error {
 func printTeamUsage(s *session, out api.TeamUsages) error {
 	number := func(n int64) string { return strconv.FormatInt(n, 10) }
 	return s.print(out, func(w io.Writer) {
-		fmt.Fprintln(w, "TEAM\tCLUSTERS\tINSTANCES\tPORTS\tVIRTUAL IPS\tCPUS\tMEMORY\tSTORAGE\tUSED\tWEEKLY GROWTH")
+		fmt.Fprintln(w, "RESERVED BY\tCLUSTERS\tINSTANCES\tPORTS\tVIRTUAL IPS\tCPUS\tMEMORY\tSTORAGE")
 		for _, t := range out.Teams {
-			used := model.FormatBytes(t.UsedBytes)
-			if t.Unmeasured > 0 {
-				used = "at least " + used
-			}
 			rowf(w, "%s\n", cells{
 				orDash(t.Team), quotaCell(t.Clusters, number), quotaCell(t.Instances, number), quotaCell(t.Ports, number),
 				quotaCell(t.VirtualIPs, number), quotaCell(t.CPU, model.FormatCPU), quotaCell(t.Memory, model.FormatBytes),
-				quotaCell(t.Storage, model.FormatBytes), used, growthCell(t.GrowthBytes),
+				quotaCell(t.Storage, model.FormatBytes),
+			})
+		}
+
+		fmt.Fprintln(w, "\nUSED BY\tCPUS\tMEMORY\tDISK\tBACKUPS\tGROWTH IN 30 DAYS")
+		for _, t := range out.Teams {
+			rowf(w, "%s\n", cells{
+				orDash(t.Team), sumCell(model.FormatCPU(t.UsedCPU), t.Unmeasured),
+				sumCell(model.FormatBytes(t.UsedMemoryBytes), t.Unmeasured),
+				sumCell(model.FormatBytes(t.UsedBytes), t.Unmeasured),
+				sumCell(model.FormatBytes(t.BackupBytes), t.UnmeasuredSeries), growthCell(t.GrowthBytes),
 			})
 		}
 	})
+}
+
+// sumCell marks a sum that lacks a number of its terms.
+func sumCell(sum string, lacking int) string {
+	if lacking > 0 {
+		return "at least " + sum
+	}
+	return sum
 }
 
 func growthCell(bytes *int64) string {

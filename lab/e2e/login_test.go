@@ -144,6 +144,7 @@ func TestLoginAtIdentityProvider(t *testing.T) {
 	mustRun(t, "system", "setting", "set", "oidc.member_role", "operator")
 	ann.await(t, "restricted to the clusters of team acme", "apply", "--yes", "-f", otherTeamsManifest(t))
 	waitForOutput(t, []string{"events", "--audit"}, "oidc:ann")
+	checkQueryWithOwnLogin(t, ann)
 	first := checkRenewal(t, ann)
 	t.Run("console", checkConsoleLogin)
 
@@ -169,6 +170,22 @@ func TestLoginAtIdentityProvider(t *testing.T) {
 	if strings.Contains(logs, token) || strings.Contains(logs, first.Token) || strings.Contains(logs, first.RefreshToken) {
 		t.Error("a token was logged")
 	}
+}
+
+func checkQueryWithOwnLogin(t *testing.T, ann person) {
+	asSuperuser := func(sql string) { mustRun(t, "psql", "club", "-U", "postgres", "-d", "postgres", "--", "-c", sql) }
+	asSuperuser("create table notes as select 'for ' || 'ann' as note; grant select on notes to ann")
+	query := []string{"cluster", "query", "--sql", "table notes"}
+	ownQuery := append(slices.Clone(query), "--own-login")
+
+	ann.await(t, "permission denied for table notes", query...)
+	ann.await(t, "for ann", ownQuery...)
+	ann.await(t, "read-only", "cluster", "query", "--own-login", "--sql", "create temporary table more ()")
+	wantOutput(t, mustFail(t, "", ownQuery...), "only a person has a login")
+
+	asSuperuser("create role chief superuser; create role deputy in role chief; grant deputy to ann")
+	ann.await(t, "ann is or can become a superuser", ownQuery...)
+	asSuperuser("drop role chief, deputy")
 }
 
 func otherTeamsManifest(t *testing.T) string {

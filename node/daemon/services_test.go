@@ -18,7 +18,7 @@ func TestWhoMayCallPeerMethods(t *testing.T) {
 			"last-contact", "live", "load.current", "load.read", "named-secret", "named-secret.revision", "passwords",
 			"pause-poolers", "poolers.read",
 			"postgres-certificate", "probe", "refresh", "renew", "served-certificate", "serves-writes", "source", "status",
-			"transfer", "view", "voter-change",
+			"teams.use", "transfer", "view", "voter-change",
 		},
 		peer.ServersOnly: {
 			"advice.facts", "applications.facts", "applications.inventory-page", "applications.lost",

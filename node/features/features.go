@@ -104,6 +104,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 		HostStatus: env.HostStatus, LiveStatus: env.LiveStatus, Features: &all,
 	}
 	classChanges := classes.NewService(env, d.API)
+	seriesSizes := &backups.Sizes{}
 	storage := volumes.NewManager(env)
 	recounts := autovacuum.NewManager(env)
 	knownClients := clients.NewRegistry(env)
@@ -135,7 +136,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 		adoption.New(env, d.API, reporter.ClusterStatus),
 		classes.New(classChanges), // its values precede the defaults
 		defaults.New(),
-		teams.New(env), // refuses what a team may not name, before another planner looks at it
+		teams.New(env, seriesSizes), // refuses what a team may not name, before another planner looks at it
 		ports.New(env),
 		archivecommand.New(),
 		logins.New(env),
@@ -143,8 +144,8 @@ func All(env feature.Env, d Daemon) feature.Feature {
 		migrations.New(env, imports.SourceLogin(env)),
 		subscriptions.New(env),
 		upgrades.New(env, func() []health.Rules { return all.Health }),
-		backups.New(env, d.Offline, finder.Drops), // reviews the changes as upgrades has corrected them
-		clones.New(env, storage.PoolSpace),        // needs the origin that backups has found
+		backups.New(env, d.Offline, finder.Drops, seriesSizes), // reviews the changes as upgrades has corrected them
+		clones.New(env, storage.PoolSpace),                     // needs the origin that backups has found
 		applications.New(env, knownClients),
 		clients.New(knownClients),
 

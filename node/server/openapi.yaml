@@ -1043,7 +1043,7 @@ paths:
   /clusters/{name}/query:
     post:
       operationId: query
-      summary: Run a read-only statement on the primary, as a role that has only pg_monitor
+      summary: Run a read-only statement on the primary, with only pg_monitor or as the caller
       security: [{certificate: [operator]}, {token: [operator]}]
       parameters:
         - {name: name, in: path, required: true, schema: {type: string}}
@@ -3179,7 +3179,7 @@ paths:
   /team-usage:
     get:
       operationId: listTeamUsage
-      summary: List what the clusters of each team reserve, beside its limits
+      summary: List what each team reserves and uses, beside its limits
       security: [{certificate: [viewer]}, {token: [viewer]}]
       parameters:
         - {$ref: '#/components/parameters/index'}
@@ -6354,6 +6354,7 @@ components:
         sql: {type: string, description: 'one statement, of at most 16 KiB'}
         database: {type: string, description: 'default: postgres'}
         timeout: {type: string, description: 'default: 10s; at most 1m'}
+        ownLogin: {type: boolean, description: '`ownLogin` logs in as the person who asks, with the token of this request. The cluster gets to see the token.'}
     QueryResult:
       type: object
       description: QueryResult is the response to a QueryRequest.
@@ -7254,7 +7255,7 @@ components:
     TeamUsage:
       type: object
       description: TeamUsage is what the clusters of a team take, the stopped and deleted ones included.
-      required: [team, clusters, instances, ports, virtualIPs, cpu, memory, storage, usedBytes]
+      required: [team, clusters, instances, ports, virtualIPs, cpu, memory, storage, usedBytes, usedCPU, usedMemoryBytes, backupBytes]
       properties:
         team: {type: string, description: empty for the clusters without one}
         clusters: {$ref: '#/components/schemas/Quota'}
@@ -7265,8 +7266,12 @@ components:
         memory: {$ref: '#/components/schemas/Quota', description: reserved bytes}
         storage: {$ref: '#/components/schemas/Quota', description: bytes of the declared volumes}
         usedBytes: {type: integer, description: '`usedBytes` is the data and WAL of all instances, as they have last reported it.'}
-        unmeasured: {type: integer, description: '`unmeasured` is the number of instances that `usedBytes` lacks, because they have not reported their volumes yet.'}
-        growthBytes: {type: integer, description: '`growthBytes` is by how much one copy of each cluster grows in a week, between its oldest backup and its newest. It counts the clusters whose backups span at least a day, and is absent if there are none.'}
+        usedCPU: {type: integer, description: '`usedCPU` is the mean millicores of about the last day. A restart of a daemon begins the mean of its host again.'}
+        usedMemoryBytes: {type: integer, description: '`usedMemoryBytes` is the shared buffers and the private memory of the running instances, without the page cache.'}
+        unmeasured: {type: integer, description: '`unmeasured` is the number of instances that the use lacks, because their hosts have not reported it.'}
+        backupBytes: {type: integer, description: '`backupBytes` is the size of backups and archived WAL in all repositories, also of purged clusters. It is measured hourly and after each backup.'}
+        unmeasuredSeries: {type: integer, description: '`unmeasuredSeries` is the number of series that `backupBytes` lacks, because no host that answers has measured them.'}
+        growthBytes: {type: integer, description: '`growthBytes` is by how much one copy of each cluster grows in 30 days, at the rate between its oldest backup and its newest. It counts the clusters whose backups span at least a day, and is absent if there are none.'}
     TeamUsages:
       type: object
       description: TeamUsages is the response of GET /v1/team-usage.

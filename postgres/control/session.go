@@ -2,7 +2,9 @@ package control
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
+	"net"
 	"strings"
 	"time"
 
@@ -59,6 +61,21 @@ func (h *Handle) OpenForQuery(ctx context.Context, database string) (*pgx.Conn, 
 	if err != nil {
 		return nil, err
 	}
+	return session.Open(ctx, cfg, session.Query())
+}
+
+// OpenForPerson is like OpenForQuery, but logs in as a client does: over TLS, at the address of this host. The caller
+// must have a session in the instance, which proves that no other process has its port.
+func (h *Handle) OpenForPerson(ctx context.Context, address, database, name, token string) (*pgx.Conn, error) {
+	cfg, err := h.localLogin(name, database)
+	if err != nil {
+		return nil, err
+	}
+
+	cfg.Host = address
+	cfg.DialFunc = new(net.Dialer).DialContext
+	cfg.TLSConfig = &tls.Config{InsecureSkipVerify: true} //nolint:gosec // the connection does not leave this host
+	cfg.Password = token
 	return session.Open(ctx, cfg, session.Query())
 }
 

@@ -42,6 +42,7 @@ type Agent struct {
 	Node        *node.Node
 	Secrets     *secrets.Reader
 	Lender      *Lender
+	Sizes       *Sizes
 	Passwords   func(ctx context.Context, cluster string) (map[string]string, error)
 	Locate      func(model.Instance, model.Cluster) (*control.Handle, error) // with the programs of its version
 	Credential  func(model.OSUser) (*syscall.Credential, error)              // of a cluster's processes on this host

@@ -206,6 +206,9 @@ func (a *Agent) runReadBack(
 	}
 
 	found, err := backup.Run(ctx, pg, dir.For(name), job, nil)
+	if err == nil {
+		a.Sizes.set(job.Series.Repository, job.Path, found.StoredBytes)
+	}
 	return found.Files, err
 }
 
@@ -254,17 +257,19 @@ func (a *Agent) readBackEarlier(
 	if both := withMirror(state.History(e.Cluster, e.Team), e); len(both) > 1 {
 		other = both[1].Repository
 	}
-	found, failure := runOnSeries(ctx, a, state, e, func(loans *jobLoans) (_ backup.Job[model.Series], err error) {
+	prepare := func(loans *jobLoans) (_ backup.Job[repository.ReadBackResult], err error) {
 		job.Other = loans.addIfPossible(ctx, other, e.Owner())
 		job.Access, err = loans.add(ctx, job.Series.Repository, e.Owner())
 		return job, err
-	})
+	}
+	found, failure := runOnSeries(ctx, a, state, e, prepare)
 
 	next := e
 	next.Files = nextChecks(e.Files, found.Files, failure, job.Interval, time.Now().UTC())
 	if failure == nil {
 		next.Backups = found.Backups
 		next.Gaps = found.Gaps
+		a.Sizes.set(e.Repository, job.Path, found.StoredBytes)
 	}
 	commands := []fsm.Command{fsm.UpdateSeries{Entry: next}}
 	if !isPurged(state, e) { // otherwise the name may have passed to another team

@@ -3,15 +3,18 @@ package teams
 import (
 	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/node/features/backups"
+	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/service"
 )
 
 // New returns the feature that gives the members of teams their roles, and keeps teams within their allow lists.
-func New(env feature.Env) feature.Feature {
+func New(env feature.Env, sizes *backups.Sizes) feature.Feature {
 	deps := NewDeps(env)
+	meter := useMeter{Env: env, sizes: sizes}
 	return feature.Feature{
-		Routes:            append(routes(env.Store), usageRoute(env)),
+		Routes:            append(routes(env.Store), usageRoute(meter)),
+		Methods:           map[string]peer.Method{methodUse: peer.Handle(peer.AnyHost, meter.local)},
 		LeaderControllers: []service.Controller{deps.Poller()},
 		Reconcilers:       deps.Reconcilers(),
 		Planner:           feature.Planner{Prepare: []feature.Step{checkAllowed, describeMove}},

@@ -3,27 +3,43 @@ package teams
 import (
 	"cmp"
 	"iter"
+	"math"
 	"net/http"
 	"slices"
 	"time"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
-	"github.com/pgctl/pgctl/node/feature"
+	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/node/server"
 )
 
 // usageRoute returns the route that sums up the clusters of each team.
-func usageRoute(env feature.Env) server.Route {
-	list := func(w http.ResponseWriter, _ *http.Request, view server.View) error {
+func usageRoute(meter useMeter) server.Route {
+	list := func(w http.ResponseWriter, r *http.Request, view server.View) error {
 		counted := view.State.TeamUsage()
+		measured := meter.askHosts(r.Context(), view.State)
 		teams := map[string]*api.TeamUsage{}
-		for c := range view.Clusters() {
-			if teams[c.Team] == nil {
-				teams[c.Team] = new(describeUsage(c.Team, counted[c.Team], view.State.EffectiveLimits(c.Team)))
+		teamOf := func(name string) *api.TeamUsage {
+			if teams[name] == nil {
+				teams[name] = new(describeUsage(name, counted[name], view.State.EffectiveLimits(name)))
 			}
-			addVolumes(teams[c.Team], view.State.Instances(c.Name), env.LiveStatus(c.Name))
-			addGrowth(teams[c.Team], c.Repository(model.FirstRepository).State.Backups)
+			return teams[name]
+		}
+
+		series := slices.Collect(view.State.EarlierSeries()) // with those of purged clusters
+		for c := range view.Clusters() {
+			addInstances(teamOf(c.Team), view.State.Instances(c.Name), meter.LiveStatus(c.Name), measured)
+			addGrowth(teamOf(c.Team), c.Repository(model.FirstRepository).State.Backups)
+			series = append(series, view.State.History(c.Name, c.Team)...)
+		}
+		seen := map[string]bool{}
+		for _, e := range series {
+			key := backups.SizeKey(e.Repository, e.Path())
+			if !seen[key] && !e.IsSetAside() && server.MayAccess(server.CallerFrom(r.Context()), e.Team) {
+				seen[key] = true
+				addSeries(teamOf(e.Team), e.Series, measured.Series[key])
+			}
 		}
 
 		out := api.TeamUsages{Meta: view.Meta, Teams: []api.TeamUsage{}}
@@ -36,37 +52,53 @@ func usageRoute(env feature.Env) server.Route {
 	return server.Route{
 		Method: "GET", Path: "/team-usage", Role: model.Viewer, Handler: server.WithView(list),
 		Doc: server.Doc{
-			ID: "listTeamUsage", Summary: "List what the clusters of each team reserve, beside its limits", Blocking: true,
+			ID: "listTeamUsage", Summary: "List what each team reserves and uses, beside its limits", Blocking: true,
 			Response: api.TeamUsages{},
 		},
 	}
 }
 
-// addVolumes adds what the instances of a cluster have reported about their volumes.
-func addVolumes(to *api.TeamUsage, instances iter.Seq[model.Instance], live []api.LiveStatus) {
+// addInstances adds what the instances of a cluster use.
+func addInstances(to *api.TeamUsage, instances iter.Seq[model.Instance], live []api.LiveStatus, measured measuredUse) {
+	var millicores float64
 	for i := range instances {
-		at := slices.IndexFunc(live, func(l api.LiveStatus) bool { return l.Incarnation == i.Incarnation })
-		if at < 0 || len(live[at].Volumes) == 0 {
-			to.Unmeasured++
-			continue
+		use, isSampled := measured.Instances[i.Name]
+		millicores += use.Millicores
+		to.UsedMemoryBytes += use.MemoryBytes
+
+		var volumes []model.VolumeUsage
+		if at := slices.IndexFunc(live, func(l api.LiveStatus) bool { return l.Incarnation == i.Incarnation }); at >= 0 {
+			volumes = live[at].Volumes
 		}
-		for _, v := range live[at].Volumes {
+		for _, v := range volumes {
 			to.UsedBytes += v.UsedBytes
 		}
+		if len(volumes) == 0 || (!isSampled && i.Desired == model.DesiredRunning) {
+			to.Unmeasured++
+		}
+	}
+	to.UsedCPU += int64(math.Round(millicores))
+}
+
+// addSeries takes the zero size if no host knows it.
+func addSeries(to *api.TeamUsage, s model.Series, size backups.Size) {
+	to.BackupBytes += size.Bytes
+	if size.At.IsZero() && len(s.Backups) > 0 {
+		to.UnmeasuredSeries++
 	}
 }
 
 // addGrowth takes the backups of a cluster, oldest first.
-func addGrowth(to *api.TeamUsage, backups []model.BaseBackup) {
+func addGrowth(to *api.TeamUsage, taken []model.BaseBackup) {
 	const day = 24 * time.Hour
-	if len(backups) == 0 {
+	if len(taken) == 0 {
 		return
 	}
 
-	oldest, newest := backups[0], backups[len(backups)-1]
+	oldest, newest := taken[0], taken[len(taken)-1]
 	if span := newest.Finished.Sub(oldest.Finished); span >= day {
 		to.GrowthBytes = cmp.Or(to.GrowthBytes, new(int64(0)))
-		*to.GrowthBytes += int64(float64(newest.Size-oldest.Size) * float64(7*day) / float64(span))
+		*to.GrowthBytes += int64(float64(newest.Size-oldest.Size) * float64(30*day) / float64(span))
 	}
 }
 
