@@ -16,7 +16,7 @@ type RestoreRequest struct {
 	Undo bool `json:"undo,omitempty"`
 	// Again lets Undo take back another undo. Without it, a repeated undo changes nothing.
 	Again bool `json:"again,omitempty"`
-	// UseStandby deletes the data of a standby and restores in its place, where there is no room for a second copy.
+	// UseStandby rewrites the data of a standby and makes no second copy, so the cluster opens without standbys.
 	UseStandby bool `json:"useStandby,omitempty"`
 	// OldPrimaryIsDead asserts that no instance on an unreachable host is running.
 	OldPrimaryIsDead bool   `json:"oldPrimaryIsDead,omitempty"`

@@ -42,7 +42,8 @@ type Backup struct {
 	KeepYearly  int `json:"keepYearly,omitempty"`
 	// MaxDataLoss is the time within which a commit must reach the repository; 0 means one minute.
 	MaxDataLoss time.Duration `json:"maxDataLoss,omitempty"`
-	// MaxRestoreTime is how long a restore of the latest data from the first repository may take; 0 means no goal.
+	// MaxRestoreTime is how long a restore of the latest data from the first repository may take. With 0, extra
+	// backups only keep the replay of WAL from taking longer than the data.
 	MaxRestoreTime time.Duration `json:"maxRestoreTime,omitempty"`
 	// The bytes per second that a base backup may read and store, in the syntax of ParseSize; empty means no limit.
 	MaxReadRate   string `json:"maxReadRate,omitempty"`
@@ -190,7 +191,7 @@ type BaseBackup struct {
 	// it is in no recovery window, and is restored by its ID, to its end.
 	Keep     bool `json:"keep,omitempty"`
 	Detached bool `json:"detached,omitempty"`
-	// Extra is true if it was taken to keep Backup.MaxRestoreTime. It then displaces no other backup.
+	// Extra is true if it was taken to keep restores short; see Backup.MaxRestoreTime. It then displaces no other backup.
 	Extra bool `json:"extra,omitempty"`
 
 	// Unusable is why the last check of the repository found that the backup cannot be restored.

@@ -46,7 +46,7 @@ const (
 	ModeFull   OperationMode = "full"   // of a backup: it shares no block with earlier ones
 	ModeKeep   OperationMode = "keep"   // of a backup: it never expires
 	ModeRevert OperationMode = "revert" // of a restore: it cancels or undoes another
-	ModeExtra  OperationMode = "extra"  // of a backup: it keeps maxRestoreTime
+	ModeExtra  OperationMode = "extra"  // of a backup: it keeps restores short
 	ModeSlow   OperationMode = "slow"   // of a scrub: its rate is limited
 
 	ModeLogical OperationMode = "logical" // of a cutover: it belongs to a migration

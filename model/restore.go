@@ -41,7 +41,7 @@ type PendingRestore struct {
 	// Builds are the data directories that are restored while the cluster still runs, the next primary's first. Without
 	// any, the restore begins after the stop.
 	Builds []Build `json:"builds,omitempty"`
-	// Vacated is the incarnation of a standby whose data is deleted to make room for the first build, if any.
+	// Vacated is the incarnation of a standby whose files the first build takes over, if any.
 	Vacated Incarnation `json:"vacated,omitempty"`
 	// End is how far the archive reached when the builds began, if Origin has no target and the archive is still
 	// growing. The builds go on from there, and cannot finish until End is cleared, after the stop.
@@ -66,12 +66,17 @@ func (r *PendingRestore) Prepares(incarnation Incarnation) bool {
 // BuildsBeside reports whether r, which may be nil, has a build beside the data of an instance.
 func (r *PendingRestore) BuildsBeside(instance string) bool {
 	isBeside := func(b Build) bool { return b.Instance == instance }
-	return r != nil && r.Vacated == "" && slices.ContainsFunc(r.Builds, isBeside)
+	return r != nil && !r.Displaces(instance) && slices.ContainsFunc(r.Builds, isBeside)
 }
 
 // Displaces reports whether an instance has to stay without data, because r uses its place. r may be nil.
 func (r *PendingRestore) Displaces(instance string) bool {
 	return r != nil && r.Vacated != "" && len(r.Builds) > 0 && r.Builds[0].Instance == instance
+}
+
+// Rewrites reports whether r, which may be nil, needs the files of an incarnation that has been given up.
+func (r *PendingRestore) Rewrites(incarnation Incarnation) bool {
+	return r != nil && r.Vacated != "" && r.Vacated == incarnation
 }
 
 // Stops reports whether the instances must be stopped for r, which may be nil.

@@ -40,19 +40,19 @@ type WALTally struct {
 // own hosts and repository, so that only their proportions remain.
 const (
 	usualFixed    = 1.0
-	usualDataByte = 3e-9
+	usualDataByte = 2e-9
 	// handover is what no drill includes: archiving the last WAL, and starting the restored data as a cluster.
 	handover = 1.0
 )
 
 // usualVerify returns the usual seconds for reading a from a repository and finding the target in it.
 func (a WALAmount) usualVerify() float64 {
-	return 0.2e-9*float64(a.Span) + 0.5e-9*float64(a.Bytes) + 0.2e-6*float64(a.Records)
+	return 0.6e-9*float64(a.Span) + 0.5e-9*float64(a.Bytes) + 0.2e-6*float64(a.Records)
 }
 
-// usualReplay returns the usual seconds for fetching a again and applying it.
+// usualReplay returns the usual seconds for applying a.
 func (a WALAmount) usualReplay() float64 {
-	return 8e-9*float64(a.Span) + 2e-9*float64(a.Bytes) + 0.5e-6*float64(a.Records)
+	return 1e-9*float64(a.Span) + 2e-9*float64(a.Bytes) + 0.5e-6*float64(a.Records)
 }
 
 const (

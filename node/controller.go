@@ -341,14 +341,18 @@ func (c *controller) replaceIncarnations(ctx context.Context, cluster string, in
 			i.PendingRestart = "" // a new clone starts with the current settings
 			i.Restart = 0
 			put = append(put, i)
+			fate := "is kept"
+			if stored, _ := c.node.Store.State().Cluster(cluster); stored.Status.Restore.Rewrites(old) {
+				fate = "goes to the restore"
+			}
 			events = append(events, model.Event{
 				Severity: model.SeverityWarning,
 				Cluster:  cluster,
 				Instance: i.Name,
 				Host:     i.Host,
 				Kind:     model.EventInstanceReplaced,
-				Message: fmt.Sprintf("%s is being reinitialized; the old data directory (incarnation %s) is kept",
-					i.Name, old),
+				Message: fmt.Sprintf("%s is being reinitialized; the old data directory (incarnation %s) %s",
+					i.Name, old, fate),
 			})
 		}
 	}

@@ -18,16 +18,17 @@ const pagesPerBlock = BlockSize / pgdata.PageSize
 //   - its database was created, moved or dropped.
 //
 // Files also grow without WAL, so that holds only for a block that both instances have whole. Changes takes at most one
-// bit per block, however long the stretch is.
+// bit per block, however long the stretch is. For small files, see Untouched.
 type Changes struct {
 	relations map[wal.Relation]*relationChanges
 	databases map[uint32]bool
 }
 
 type relationChanges struct {
-	blocks int64    // that it has whole
-	limit  int64    // the first block that a cut has touched
-	named  []uint64 // a bit for each block; nil if none is set
+	isNamed bool     // by any record
+	blocks  int64    // that it has whole
+	limit   int64    // the first block that a cut has touched
+	named   []uint64 // a bit for each block; nil if none is set
 }
 
 // HasUsualLayout reports whether pages and files have the sizes that Changes assumes.
@@ -40,7 +41,7 @@ func NewChanges(files []Extent) *Changes {
 	c := &Changes{relations: map[wal.Relation]*relationChanges{}, databases: map[uint32]bool{}}
 	for _, f := range files {
 		id, first, ok := parseMainFork(f.Path)
-		if !ok || f.Size < 2*BlockSize {
+		if !ok {
 			continue
 		}
 
@@ -74,6 +75,7 @@ func (c *Changes) Add(s wal.Summary) {
 		if r == nil {
 			continue
 		}
+		r.isNamed = true
 		r.limit = min(r.limit, int64(changed.Limit/pagesPerBlock))
 		for page := range changed.Pages {
 			r.name(int64(page / pagesPerBlock))
@@ -91,7 +93,7 @@ func (r *relationChanges) name(block int64) {
 	r.named[block/64] |= 1 << (block % 64)
 }
 
-func (r *relationChanges) isNamed(block int64) bool {
+func (r *relationChanges) hasChanged(block int64) bool {
 	return r.named != nil && r.named[block/64]&(1<<(block%64)) != 0
 }
 
@@ -110,7 +112,24 @@ func (c *Changes) Unchanged(e Extent) []bool {
 	unchanged := make([]bool, e.Size/BlockSize)
 	for i := range unchanged {
 		block := first + e.Offset/BlockSize + int64(i)
-		unchanged[i] = block != first && block < min(r.blocks, r.limit) && !r.isNamed(block)
+		unchanged[i] = block != first && block < min(r.blocks, r.limit) && !r.hasChanged(block)
 	}
 	return unchanged
+}
+
+// Untouched reports whether e is a whole file of a relation that no record names. If its size has not changed either,
+// it is as good as it was, including its first block and its maps:
+//
+//   - A bit of the visibility map changes with a record that names its page.
+//   - A sequence writes a record for its first value after each checkpoint, and so after the start of a backup.
+//   - The free space map and the first page of an SP-GiST index can differ, but only in hints.
+//
+// It returns false if c is nil, and is safe for concurrent use.
+func (c *Changes) Untouched(e Extent) bool {
+	if c == nil || e.Offset != 0 || !e.last {
+		return false
+	}
+	file, ok := pgdata.ParseRelationFile(e.Path)
+	r := c.relations[wal.Relation{Tablespace: file.Tablespace, Database: file.Database, FileNode: file.FileNode}]
+	return ok && (file.IsMain() || file.Fork.IsMap()) && r != nil && !r.isNamed && !c.databases[file.Database]
 }

@@ -7,7 +7,6 @@
 package datacopy
 
 import (
-	"context"
 	"crypto/sha256"
 	"errors"
 	"io/fs"
@@ -15,11 +14,8 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/pgctl/pgctl/postgres/pgdata"
 )
@@ -84,6 +80,7 @@ var (
 	omittedPaths = []string{
 		"backup_label", "backup_manifest", "current_logfiles.tmp", "postgresql.auto.conf.tmp", "postmaster.opts",
 		"postmaster.pid", "tablespace_map",
+		SpoolDir,
 		pgdata.ControlFile, // it must be read after all other files
 	}
 	omittedPrefixes = []string{pgdata.TemporaryDirName, "pg_internal.init"}
@@ -195,23 +192,4 @@ func Batches(files []Extent) (batches [][]Extent) {
 		}
 	}
 	return batches
-}
-
-// Workers returns the number of batches to work on at once. It exceeds the CPUs to cover waits for the network, and is
-// bounded by the memory of a job.
-func Workers() int { return min(2*runtime.GOMAXPROCS(0), 6) }
-
-// Each calls work for 0 to n-1, Workers at a time and roughly in order. It stops at the first error and returns it.
-func Each(ctx context.Context, n int, work func(ctx context.Context, i int) error) error {
-	group, working := errgroup.WithContext(ctx)
-	group.SetLimit(Workers())
-	for i := 0; i < n && working.Err() == nil; i++ {
-		group.Go(func() error { return work(working, i) })
-	}
-
-	err := group.Wait()
-	if ctx.Err() != nil {
-		return context.Cause(ctx)
-	}
-	return err
 }

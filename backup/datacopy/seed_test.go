@@ -67,3 +67,38 @@ func TestLinkIntoSeedIsRefused(t *testing.T) {
 		t.Errorf("Prepare = %v, and has left %v", err, left)
 	}
 }
+
+func TestSeedIsUsedUp(t *testing.T) {
+	target := &Target{Dir: t.TempDir(), Seed: t.TempDir(), UsesUpSeed: true, Link: func(Extent) string { return "" }}
+	seed := target.Seed
+	for _, dir := range []string{"base/5", "global", "pg_wal"} {
+		if err := os.MkdirAll(filepath.Join(seed, dir), 0o700); err != nil {
+			t.Fatal(err)
+		}
+	}
+	writeFiles(t, seed, map[string]string{
+		"base/5/1": "kept", "base/5/2": "created since", pgdata.ControlFile: "x", "pg_wal/000000010000000000000001": "x",
+		"marker": "whose it is",
+	})
+	before, _ := os.Stat(filepath.Join(seed, "base/5/1"))
+
+	files := []Extent{
+		{Path: "base", Dir: true},
+		{Path: "base/5", Dir: true},
+		{Path: "base/5/1", Size: 4},
+		{Path: "base/5/3", Size: 7},
+		{Path: "marker", Size: 11},
+	}
+	missing, err := target.Prepare(files)
+	after, _ := os.Stat(filepath.Join(target.Dir, "base/5/1"))
+	if err != nil || !os.SameFile(before, after) || missing[target.Dir] != 7+11 {
+		t.Errorf("Prepare = %v, %v; the file was moved: %t", missing, err, os.SameFile(before, after))
+	}
+	if hashes, _ := target.Hashes(t.Context(), files[2]); !slices.Equal(hashes, []Hash{Sum([]byte("kept"))}) {
+		t.Errorf("the moved file has the hashes %x", hashes)
+	}
+	left, _ := filepath.Glob(seed + "/*/*")
+	if _, err := os.Stat(filepath.Join(seed, "marker")); err != nil || len(left) > 0 {
+		t.Errorf("the seed has kept %q; its marker: %v", left, err)
+	}
+}

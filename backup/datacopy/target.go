@@ -21,6 +21,9 @@ import (
 	"github.com/pgctl/pgctl/system/reserve"
 )
 
+// SpoolDir is the directory in which a restore keeps WAL until its replay. It belongs to no copy.
+const SpoolDir = "pgctl_spool"
+
 // Target is a directory that becomes a copy. It may hold anything at first, and must be used by nothing else. Call
 // Prepare, then Hashes and a [Writer] for each extent from any goroutine, and then Finish.
 type Target struct {
@@ -28,9 +31,14 @@ type Target struct {
 	// Link returns the directory to which a directory of the copy is to link, or "". That one is emptied likewise.
 	Link func(Extent) string
 	// Seed is another data directory, or "". What Dir lacks is first taken from there, by reflink where the file system
-	// can, so that only the differences need fetching. It is never changed. PostgreSQL may be running in it, since
+	// can, so that only the differences need fetching. It is not changed. PostgreSQL may be running in it, since
 	// only what has arrived in Dir is hashed.
 	Seed string
+	// UsesUpSeed means that nothing else needs Seed. Prepare then moves its files into Dir instead, so that only the
+	// differences are written, and leaves no data directory behind.
+	UsesUpSeed bool
+	// HasSpool means that SpoolDir is being filled, and must be left alone.
+	HasSpool bool
 	// Scratch means that the copy will never be synced, so it had best stay in the page cache.
 	Scratch bool
 
@@ -64,6 +72,12 @@ func (t *Target) Prepare(files []Extent) (missing reserve.Need, err error) {
 		}
 		if err := t.prepareDir(e); err != nil {
 			return nil, err
+		}
+	}
+
+	if t.UsesUpSeed && t.Seed != "" {
+		if err := t.useUpSeed(); err != nil {
+			return nil, fmt.Errorf("take over the files in %s: %w", t.Seed, err)
 		}
 	}
 	return t.missing(), nil
@@ -140,6 +154,7 @@ func (t *Target) prepareDir(dir Extent) error {
 		})
 		info, infoErr := entry.Info()
 		switch {
+		case t.HasSpool && wanted.Path == SpoolDir:
 		case listed && t.files[at].Dir && (entry.IsDir() || t.Link(t.files[at]) != ""):
 		case listed && !t.files[at].Dir && infoErr == nil && info.Mode().IsRegular():
 			t.have[wanted.Path] = info.Size()
@@ -238,6 +253,17 @@ func (t *Target) open(name string) (*os.File, error) {
 	return os.OpenFile(filepath.Join(t.Dir, name), os.O_WRONLY|os.O_CREATE, 0o600)
 }
 
+// Settle tells that nothing more will be written to an extent.
+func (t *Target) Settle(e Extent) {
+	if e.Size < chunkSize {
+		return
+	}
+	if f, err := os.Open(filepath.Join(t.Dir, e.Path)); err == nil { // Finish reports a missing file
+		t.startWriteback(f, e.Offset, e.Size)
+		_ = f.Close() // read-only
+	}
+}
+
 // startWriteback lets the disk work while the copy goes on.
 func (t *Target) startWriteback(f *os.File, offset, size int64) {
 	if size >= chunkSize && !t.Scratch {
@@ -256,7 +282,7 @@ func (t *Target) setEnd(name string, size int64) {
 }
 
 // Finish gives the files their sizes and adds the two of the Ending. It syncs everything if durable is set; otherwise
-// PostgreSQL does before it recovers. It fails if a file is shorter than in the source. After any failure, the copy
+// that is left to the recovery. It fails if a file is shorter than in the source. After any failure, the copy
 // must not be started.
 func (t *Target) Finish(ctx context.Context, ending Ending, durable bool) error {
 	w := t.NewWriter()
@@ -273,7 +299,7 @@ func (t *Target) Finish(ctx context.Context, ending Ending, durable bool) error 
 		Extent{Path: pgdata.ControlFile, Size: int64(len(ending.Control))},
 		Extent{Path: ".", Dir: true},
 	)
-	return Each(ctx, len(all), func(_ context.Context, i int) error {
+	return EachRequest(ctx, len(all), func(_ context.Context, i int) error {
 		e := all[i]
 		name := filepath.Join(t.Dir, e.Path)
 		if end, known := t.ends[e.Path]; known {

@@ -58,7 +58,8 @@ func TestRuleOfChangedBlocks(t *testing.T) {
 		{"growth", func() { s.write(0, pages*pgdata.PageSize, 9*pgdata.PageSize) }},
 		{"truncation and growth", func() { s.write(0, 1191*pgdata.PageSize, 19*pgdata.PageSize); s.logChange(0, 1191) }},
 		{"a shorter file on this instance", func() { check(t, os.Truncate(s.file(0), 1181*pgdata.PageSize)) }},
-		{"other forks and files", func() { s.overwrite("_fsm", 5); s.overwrite("_vm", 5); s.overwrite("_other", 5) }},
+		{"another file", func() { s.overwrite("_other", 5) }},
+		{"the maps", func() { s.overwrite("_fsm", 5); s.overwrite("_vm", 5); s.changePage(0, 7) }},
 		{"a copied database", func() { s.write(0, 1<<20, 1); s.summary.Databases = []uint32{1} }},
 	} {
 		s.summary = &wal.Summary{}

@@ -2,6 +2,7 @@ package repository
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"io/fs"
@@ -78,28 +79,30 @@ func (r *Repository) catalog() (all []Record, err error) {
 		return nil, err
 	}
 
-	var refusal error
-	for _, name := range names {
-		id := strings.TrimSuffix(name, ".json")
+	all = make([]Record, len(names))
+	refusals := make([]error, len(names))
+	err = datacopy.EachRequest(context.Background(), len(names), func(_ context.Context, n int) error {
+		id := strings.TrimSuffix(names[n], ".json")
 		b, err := r.record(id)
 		switch {
 		case errors.Is(err, fs.ErrNotExist): // expired meanwhile
+			return nil
 		case model.CodeOf(err) == model.CodeRefused:
-			refusal = err
+			refusals[n] = err
 			b = Record{BaseBackup: model.BaseBackup{ID: id, Unusable: model.AsError(err).Message}}
-			if err := r.readMarks(&b); err != nil {
-				return nil, err
-			}
-			all = append(all, b)
-		case err != nil:
-			return nil, err
-		default:
-			all = append(all, b)
+			err = r.readMarks(&b)
 		}
+		all[n] = b
+		return err
+	})
+	if err != nil {
+		return nil, err
 	}
 
+	all = slices.DeleteFunc(all, func(b Record) bool { return b.ID == "" })
 	if !slices.ContainsFunc(all, func(b Record) bool { return b.Unusable == "" }) {
-		return nil, refusal
+		slices.Reverse(refusals) // that of the newest says most
+		return nil, cmp.Or(refusals...)
 	}
 	return all, r.addVerdicts(all)
 }

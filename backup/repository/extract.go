@@ -48,6 +48,7 @@ type extractor struct {
 	ExtractOptions
 	fetcher
 	sizes   map[string]int64 // by path
+	parts   []*indexPart     // as they are stored; nil for those that must be read again
 	meter   datacopy.Meter
 	fetched atomic.Int64
 }
@@ -59,23 +60,24 @@ type extractor struct {
 // cannot be read. After a failure, the result has only the damage that it has examined.
 func (p Pair) Extract(ctx context.Context, b Record, options ExtractOptions) (result ExtractResult, err error) {
 	options.Report(datacopy.Progress{Step: "reading the index"})
-	files, err := p.Repository.files(ctx, b)
+	e := &extractor{ExtractOptions: options, fetcher: fetcher{repository: p.Repository}, sizes: map[string]int64{}}
+	files, err := e.readIndex(ctx, b)
 	if err != nil {
 		return result, fmt.Errorf("read the index of backup %s: %w", b.ID, err)
 	}
 
-	e := &extractor{
-		ExtractOptions: options,
-		fetcher:        fetcher{repository: p.Repository},
-		sizes:          map[string]int64{},
-		meter:          datacopy.Meter{Report: options.Report, Step: "restoring", Total: datacopy.TotalSize(files)},
-	}
+	e.meter = datacopy.Meter{Report: options.Report, Step: "restoring", Total: datacopy.TotalSize(files)}
 	if err := e.prepare(files); err != nil {
 		return result, err
 	}
 
+	order := interleaved(b.Parts, datacopy.Workers())
 	err = datacopy.Each(ctx, b.Parts, func(ctx context.Context, n int) error {
-		return e.extractPart(ctx, indexName(b.ID, n))
+		part, err := e.takePart(b, order[n])
+		if err != nil {
+			return err
+		}
+		return e.extractPart(ctx, part)
 	})
 	if err == nil && len(e.lacking) > 0 {
 		result, err = e.fetchElsewhere(ctx, b, donors{Pair: p, peers: options.Peers})
@@ -86,6 +88,18 @@ func (p Pair) Extract(ctx context.Context, b Record, options ExtractOptions) (re
 
 	result.Fetched = e.fetched.Load()
 	return result, e.Target.Finish(ctx, b.Ending, e.Durable)
+}
+
+// interleaved returns the numbers of parts so that workers begin far apart. Neighboring parts belong to the same file,
+// which takes only one write at a time.
+func interleaved(parts, workers int) (order []int) {
+	stretch := (parts + workers - 1) / workers
+	for first := range stretch {
+		for n := first; n < parts; n += stretch {
+			order = append(order, n)
+		}
+	}
+	return order
 }
 
 // prepare creates the directories and the omitted files, and checks that the other files have room.
@@ -110,37 +124,51 @@ func (e *extractor) prepare(files []datacopy.Extent) error {
 	return e.CheckSpace(missing)
 }
 
-// files returns the directories and files of a backup. A file ends with its first gap: what was read beyond that was
-// written after a truncation, and is in the WAL.
-func (r *Repository) files(ctx context.Context, b Record) (files []datacopy.Extent, err error) {
+// keptIndex is how many bytes of an index stay in memory between its listing and its use. That suffices for 35 GB of
+// small files, or some terabytes of large ones.
+const keptIndex = 64 << 20
+
+// readIndex sets e.parts, and returns the directories and files of a backup. A file ends with its first gap: what was
+// read beyond that was written after a truncation, and is in the WAL.
+func (e *extractor) readIndex(ctx context.Context, b Record) (files []datacopy.Extent, err error) {
 	parts := make([][]datacopy.Extent, b.Parts)
-	err = datacopy.Each(ctx, b.Parts, func(_ context.Context, n int) error {
-		part, err := r.storedPart(indexName(b.ID, n))
-		for _, e := range part.Extents {
-			parts[n] = append(parts[n], e.Extent)
+	e.parts = make([]*indexPart, b.Parts)
+	var size atomic.Int64
+	err = datacopy.EachRequest(ctx, b.Parts, func(_ context.Context, n int) error {
+		part, err := e.repository.storedPart(indexName(b.ID, n))
+		for _, extent := range part.Extents {
+			parts[n] = append(parts[n], extent.Extent)
+		}
+		if size.Add(part.memory()) <= keptIndex {
+			e.parts[n] = &part
 		}
 		return err
 	})
 
 	for _, part := range parts {
-		for _, e := range part {
+		for _, extent := range part {
 			switch last := len(files) - 1; {
-			case e.Offset == 0:
-				files = append(files, e)
-			case last >= 0 && files[last].Path == e.Path && files[last].Size == e.Offset:
-				files[last].Size += e.Size
+			case extent.Offset == 0:
+				files = append(files, extent)
+			case last >= 0 && files[last].Path == extent.Path && files[last].Size == extent.Offset:
+				files[last].Size += extent.Size
 			}
 		}
 	}
 	return files, err
 }
 
-func (e *extractor) extractPart(ctx context.Context, name string) (err error) {
-	part, err := e.repository.indexPart(name)
-	if err != nil {
-		return err
+// takePart returns part n of the index with all Blocks, and lets go of it.
+func (e *extractor) takePart(b Record, n int) (indexPart, error) {
+	part := e.parts[n]
+	e.parts[n] = nil
+	if part == nil {
+		return e.repository.indexPart(indexName(b.ID, n))
 	}
+	return *part, e.repository.expand(*part)
+}
 
+func (e *extractor) extractPart(ctx context.Context, part indexPart) error {
 	needed := make([][]place, len(part.Packs))
 	for _, extent := range part.Extents {
 		if extent.End() > e.sizes[extent.Path] {
@@ -160,12 +188,16 @@ func (e *extractor) extractPart(ctx context.Context, name string) (err error) {
 	}
 
 	w := e.Target.NewWriter()
-	defer func() { err = errors.Join(err, w.Close()) }()
-	return e.fetch(ctx, part.Packs, needed, func(p place, data []byte) error {
+	err := e.fetch(ctx, part.Packs, needed, func(p place, data []byte) error {
 		e.fetched.Add(int64(len(data)))
 		e.meter.Add(datacopy.BlockSize)
 		return errors.Join(w.WriteAt(p.path, p.offset, data), ctx.Err()) // a whole pack could fill the disk
 	})
+	err = errors.Join(err, w.Close())
+	for _, extent := range part.Extents {
+		e.Target.Settle(extent.Extent)
+	}
+	return err
 }
 
 // ReadFiles returns the content of those files of a backup for which want returns true, by their paths. want is called

@@ -26,16 +26,38 @@ type fetcher struct {
 	reasons map[string]string // why their packs are bad, by name
 }
 
-// fetch passes the blocks that are needed of each pack to write.
-func (f *fetcher) fetch(ctx context.Context, packs []pack, needed [][]place, write func(place, []byte) error) error {
-	for n, places := range needed {
-		if len(places) == 0 {
-			continue
-		}
+// A worker reads this far ahead. With a near repository the packs wait for the worker, and with a distant one they are
+// all on their way.
+const (
+	packsAhead = 16
+	bytesAhead = 16 << 20
+)
 
-		fault, err := f.repository.readPlaces(packs[n], places, write)
+// fetch passes the blocks that are needed of each pack to write, in the order of the packs.
+func (f *fetcher) fetch(ctx context.Context, packs []pack, needed [][]place, write func(place, []byte) error) error {
+	var reads []*packRead
+	for n, places := range needed {
+		if len(places) > 0 {
+			reads = append(reads, newPackRead(packs[n], places))
+		}
+	}
+
+	loads := make([]sync.WaitGroup, len(reads))
+	started := 0
+	var ahead int64
+	for n, read := range reads {
+		for ; started < min(len(reads), n+packsAhead) && ahead < bytesAhead; started++ {
+			next := reads[started]
+			ahead += next.memory()
+			loads[started].Go(func() { next.load(f.repository) })
+		}
+		loads[n].Wait()
+		ahead -= read.memory()
+		reads[n] = nil // frees its frames
+
+		fault, err := f.repository.finishRead(read, write)
 		if err == nil && len(fault.lost) > 0 {
-			err = f.setAside(packs[n].packID, fault)
+			err = f.setAside(read.packID, fault)
 		}
 		if err := cmp.Or(err, ctx.Err()); err != nil {
 			return err

@@ -65,7 +65,7 @@ func BenchmarkHugeCatalog(b *testing.B) {
 	check(r.write(old.dir()+"/manifest.yaml", nil))
 	check(r.commit(old, ""))
 
-	defer debug.SetMemoryLimit(debug.SetMemoryLimit(jobMemory))
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(jobMemory()))
 	debug.FreeOSMemory()
 	check(os.WriteFile("/proc/self/clear_refs", []byte("5"), 0)) // resets VmHWM
 	s := &storer{

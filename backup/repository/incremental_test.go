@@ -148,6 +148,25 @@ func TestIncrementsEqualTheirSource(t *testing.T) {
 	}
 }
 
+func TestIncrementInheritsUntouchedFiles(t *testing.T) {
+	testscope.NeedsServer(t)
+	t.Parallel()
+	c := newChain(t, pgtest.Newest(t), "")
+	withoutTables := c.step("vacuum freeze")
+	c.step(`do $$ begin for n in 1..300 loop
+			execute format('create table small%s (id serial primary key, x text); insert into small%1$s default values', n);
+		end loop; end $$;
+		vacuum freeze`)
+
+	if b := c.step("select"); b.Read > withoutTables.Read+100<<10 {
+		t.Errorf("read %d bytes with 300 unchanged tables, and %d without them", b.Read, withoutTables.Read)
+	}
+	// None of these changes the size of a file.
+	c.step("update small1 set x = 'new'; insert into small2 default values; select nextval('small3_id_seq')")
+	c.step("select nextval('small3_id_seq'); select from small4 for update; vacuum small1")
+	c.step("create extension pg_visibility; select pg_truncate_visibility_map('small5')")
+}
+
 func TestIncrementsOfATableOverOneGigabyte(t *testing.T) {
 	testscope.RareCase(t)
 	c := newChain(t, pgtest.Newest(t), "")

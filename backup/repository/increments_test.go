@@ -357,7 +357,8 @@ func TestFileEndsAtItsFirstGap(t *testing.T) {
 		part.Extents = append(part.Extents, indexedExtent{Extent: e, Blocks: block{}.appendTo(nil)})
 	}
 	check(t, r.write(indexName("1", 0), must(json.Marshal(part))))
-	files := must(r.files(context.Background(), Record{BaseBackup: model.BaseBackup{ID: "1"}, Parts: 1}))
+	e := &extractor{fetcher: fetcher{repository: r}}
+	files := must(e.readIndex(context.Background(), Record{BaseBackup: model.BaseBackup{ID: "1"}, Parts: 1}))
 	if !slices.Equal(files, []datacopy.Extent{{Path: "a", Size: 1<<14 + 1}}) {
 		t.Errorf("files: %+v", files)
 	}

@@ -132,6 +132,19 @@ func (p indexPart) places(yield func(place) bool) {
 	}
 }
 
+// memory estimates the bytes that a stored part takes.
+func (p indexPart) memory() int64 {
+	const perPack, perExtent = 64, 200
+	size := perPack*len(p.Packs) + perExtent*len(p.Extents)
+	for _, e := range p.Extents {
+		size += len(e.Blocks)
+		if e.Map != nil {
+			size += mapCopies*len(e.Map.Copies[0]) + len(e.Map.Changes)
+		}
+	}
+	return int64(size)
+}
+
 func (p indexPart) valid() bool {
 	mapped := 0
 	for _, e := range p.Extents {

@@ -215,9 +215,10 @@ func TestAbsentRelayIsNoDamage(t *testing.T) {
 	_, fileErr := repository.Get(history)
 	_, summaryErr := repository.readSummary(history)
 	_, remainsErr := repository.remainsOf(stored)
+	_, packErr := repository.readPlaces(stored, nil, nil)
 	for what, err := range map[string]error{
 		"a file": fileErr, "a summary": summaryErr, "the remains of a pack": remainsErr,
-		"a pack":    repository.readBlocks(stored, nil, nil),
+		"a pack":    packErr,
 		"a renewal": repository.renewHistory(history, t.TempDir()),
 		"a write":   repository.write("a/b", nil),
 	} {

@@ -2,13 +2,21 @@ package repository
 
 import (
 	"runtime/debug"
+
+	"github.com/pgctl/pgctl/backup/datacopy"
 )
 
-// LimitMemory makes the garbage collector keep a process small that does nothing but use a repository.
-func LimitMemory() { debug.SetMemoryLimit(80 << 20) }
+// leastMemory is the limit of a process that does nothing but use a repository, in bytes.
+const leastMemory = 80 << 20
 
-// jobMemory is the limit for backups and restores, in which each worker has a pack and a part of the index.
-const jobMemory = 192 << 20
+// LimitMemory makes the garbage collector keep such a process small.
+func LimitMemory() { debug.SetMemoryLimit(leastMemory) }
 
 // RaiseMemoryLimit replaces the limit of LimitMemory with one for a process that reads or writes whole backups.
-func RaiseMemoryLimit() { debug.SetMemoryLimit(jobMemory) }
+// Collecting only near the limit keeps its pools of buffers filled.
+func RaiseMemoryLimit() {
+	debug.SetMemoryLimit(jobMemory())
+	debug.SetGCPercent(400)
+}
+
+func jobMemory() int64 { return leastMemory + int64(datacopy.Workers())*datacopy.WorkerMemory }

@@ -1,21 +1,15 @@
 package repository
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"iter"
 	"maps"
 	"math/bits"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
-
-	"filippo.io/age"
-	"github.com/klauspost/compress/zstd"
 
 	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/model"
@@ -171,128 +165,4 @@ func (r *Repository) putPack(p *pack, frames []byte) error {
 	p.Size = int64(len(frames))
 	r.written.Add(p.Size)
 	return r.putStored(p.name(), frames)
-}
-
-// blockDecoder refuses a frame that exceeds the capacity of its destination.
-var blockDecoder = sync.OnceValue(func() *zstd.Decoder {
-	d, _ := zstd.NewReader(nil, zstd.WithDecoderConcurrency(0), zstd.WithDecodeAllCapLimit(true),
-		zstd.IgnoreChecksum(true)) // the options are valid, and the hash is verified
-	return d
-})
-
-// readBlocks passes each of the given blocks of a pack to use, once it has matched its hash. If they are few, it
-// fetches only those. It stops at the first that is bad.
-func (r *Repository) readBlocks(p pack, blocks []place, use func(place, []byte) error) error {
-	const fewOf = 16
-	stored := &storedFile{objects: r.objects, name: p.name()}
-	var frames io.ReaderAt = stored
-	if len(blocks)*fewOf > p.Blocks {
-		whole := newBuffer()
-		defer buffers.Put(whole)
-		if err := r.loadPack(p, whole); err != nil {
-			return err
-		}
-		frames = bytes.NewReader(whole.Bytes())
-	}
-
-	unreadable := func(err error) error { return cmp.Or(stored.err, unopened(p.name(), err)) }
-	if p.Encrypted {
-		decrypted, _, err := age.DecryptReaderAt(frames, p.Size, r.keysFor(p.name())...)
-		if err != nil {
-			return unreadable(err)
-		}
-		frames = decrypted
-	}
-
-	reader := newFrameReader(frames)
-	for _, b := range blocks {
-		data, err := reader.read(b.block)
-		if err != nil {
-			return unreadable(err)
-		}
-		if err := use(b, data); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// loadPack reads a pack as it is stored.
-func (r *Repository) loadPack(p pack, into *bytes.Buffer) error {
-	f, err := r.objects.Get(p.name())
-	if err != nil {
-		return err
-	}
-	_, err = into.ReadFrom(io.LimitReader(f, 2*partSize))
-	if err := errors.Join(err, f.Close()); err != nil {
-		return fmt.Errorf("read %s: %w", p.name(), err)
-	}
-	return nil
-}
-
-// frameReader decodes the blocks of a decrypted pack.
-type frameReader struct {
-	frames      io.ReaderAt
-	frame, data []byte
-}
-
-func newFrameReader(frames io.ReaderAt) frameReader {
-	return frameReader{frames, make([]byte, 2*datacopy.BlockSize), make([]byte, 0, datacopy.BlockSize)}
-}
-
-// read returns a block that has matched its hash. It is valid until the next call.
-func (r frameReader) read(b block) ([]byte, error) {
-	n, err := r.frames.ReadAt(r.frame[:min(int(b.length), len(r.frame))], int64(b.offset))
-	if n == 0 || n != int(b.length) {
-		return nil, cmp.Or(err, io.ErrUnexpectedEOF)
-	}
-
-	data, err := blockDecoder().DecodeAll(r.frame[:n], r.data)
-	if err == nil && datacopy.Sum(data) != b.hash {
-		err = errors.New("a block does not match its hash")
-	}
-	return data, err
-}
-
-// storedFile reads ranges of a file as it is stored.
-type storedFile struct {
-	objects objects
-	name    string
-	err     error // the first that says nothing about the content
-}
-
-func (f *storedFile) ReadAt(p []byte, offset int64) (n int, err error) {
-	holder := f.objects
-	if branch, ok := holder.(*branchFiles); ok {
-		holder, err = branch.holder(f.name)
-		if err != nil {
-			return 0, err
-		}
-	}
-
-	var from io.ReadCloser
-	if b, ok := holder.(*bucket); ok {
-		from, err = b.getFrom(f.name, offset, int64(len(p)))
-	} else {
-		from, err = holder.Get(f.name)
-		if err == nil {
-			_, err = from.(io.Seeker).Seek(offset, io.SeekStart)
-		}
-	}
-	if from != nil {
-		defer from.Close()
-	}
-
-	for n < len(p) && err == nil {
-		var read int
-		read, err = from.Read(p[n:])
-		n += read
-	}
-	if n == len(p) {
-		return n, nil
-	}
-	if err != io.EOF { // as in io.Reader; a wrapped one stems from a broken connection
-		f.err = cmp.Or(f.err, err)
-	}
-	return n, err
 }

@@ -48,6 +48,7 @@ import (
 	"github.com/pgctl/pgctl/backup/s3"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/archive"
+	"github.com/pgctl/pgctl/postgres/wal"
 )
 
 // Access is the location of a repository together with the secrets that open it.
@@ -359,6 +360,9 @@ func (r *Repository) Get(name string) (io.ReadCloser, error) {
 		return nil, fmt.Errorf("read %s: %w", name, err)
 	}
 
+	if fileOf(name).Kind == wal.Segment {
+		return r.openSegment(name, raw.Bytes())
+	}
 	plain, err := r.decodeAnyVersion(name, raw.Bytes())
 	if err != nil {
 		return nil, err
@@ -367,6 +371,22 @@ func (r *Repository) Get(name string) (io.ReadCloser, error) {
 }
 
 func (r *Repository) decode(name string, data []byte) ([]byte, error) {
+	opened := newBuffer()
+	defer buffers.Put(opened)
+	compressed, err := r.decrypt(name, data, opened)
+	if err != nil {
+		return nil, err
+	}
+
+	room := newBuffer()
+	if IsPack(name) { // DecodeAll copies all earlier output for each frame that does not fit (compress 1.20.5)
+		room.Grow(packBlocks * datacopy.BlockSize)
+	}
+	return decompress(name, compressed, room.AvailableBuffer())
+}
+
+// decrypt returns the zstd frames of a file: data itself, or the content of opened.
+func (r *Repository) decrypt(name string, data []byte, opened *bytes.Buffer) ([]byte, error) {
 	mustBeEncrypted := len(r.keys) > 0 && !r.lenient
 	hasSummary := bytes.HasPrefix(data, []byte(summaryMagic))
 	switch {
@@ -380,8 +400,6 @@ func (r *Repository) decode(name string, data []byte) ([]byte, error) {
 			return nil, unopened(name, err)
 		}
 
-		opened := newBuffer()
-		defer buffers.Put(opened)
 		if _, err := opened.ReadFrom(from); err != nil {
 			return nil, archive.Damaged(name, err)
 		}
@@ -392,19 +410,19 @@ func (r *Repository) decode(name string, data []byte) ([]byte, error) {
 	case mustBeEncrypted:
 		return nil, archive.Damaged(name, "it is not an age file")
 	}
-	if len(data) == 0 {
+	return data, nil
+}
+
+// decompress uses the capacity of room.
+func decompress(name string, frames, room []byte) ([]byte, error) {
+	if len(frames) == 0 {
 		return nil, archive.Damaged(name, io.ErrUnexpectedEOF)
 	}
-
-	room := newBuffer()
-	if IsPack(name) { // DecodeAll copies all earlier output for each frame that does not fit (compress 1.20.5)
-		room.Grow(packBlocks * datacopy.BlockSize)
-	}
-	plain, err := decoder().DecodeAll(data, room.AvailableBuffer())
+	plain, err := decoder().DecodeAll(frames, room)
 	if err != nil {
 		return nil, archive.Damaged(name, err)
 	}
-	if hasSummary && len(plain) == 0 {
+	if len(plain) == 0 && bytes.HasPrefix(frames, []byte(summaryMagic)) {
 		return nil, archive.Damaged(name, io.ErrUnexpectedEOF)
 	}
 	return plain, nil

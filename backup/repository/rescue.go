@@ -107,11 +107,18 @@ type packFault struct {
 }
 
 // readPlaces passes blocks of a pack to use. Damage is no error: it takes what is intact, and the rest from patches.
-func (r *Repository) readPlaces(p pack, places []place, use func(place, []byte) error) (fault packFault, err error) {
-	slices.SortStableFunc(places, func(a, b place) int { return cmp.Compare(a.block.offset, b.block.offset) })
+func (r *Repository) readPlaces(p pack, places []place, use func(place, []byte) error) (packFault, error) {
+	read := newPackRead(p, places)
+	read.load(r)
+	return r.finishRead(read, use)
+}
+
+// finishRead is the rest of readPlaces, once the pack is loaded.
+func (r *Repository) finishRead(read *packRead, use func(place, []byte) error) (fault packFault, err error) {
+	p := read.pack
 	var useErr error
 	done := 0
-	err = r.readBlocks(p, places, func(at place, data []byte) error {
+	err = read.use(func(at place, data []byte) error {
 		done++
 		useErr = use(at, data)
 		return useErr
@@ -128,7 +135,7 @@ func (r *Repository) readPlaces(p pack, places []place, use func(place, []byte) 
 	}
 
 	reader := newFrameReader(frames)
-	for _, at := range places[done:] {
+	for _, at := range read.places[done:] {
 		data, err := reader.read(at.block)
 		if err != nil {
 			data = patched[at.hash]

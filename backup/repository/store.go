@@ -56,6 +56,7 @@ type parentExtent struct {
 	unchanged []bool  // see datacopy.Changes
 	inherited []bool  // unchanged, and whole in a pack that may be used
 	blocks    []block // a zero one if the parent has none that may be used
+	sameSize  bool    // the parent has an extent with the same bounds
 
 	blockMap   *blockMap // nil unless one begins at the same offset, and may be used
 	mapped     int       // the number of blocks that it stands for
@@ -154,6 +155,7 @@ func (w *batchWriter) addCandidates(packs []pack) (positions []int) {
 func (w *batchWriter) noteBlocks(e *parentExtent, old indexedExtent, candidates []int, isParent bool) {
 	shift := int((old.Offset - e.Offset) / datacopy.BlockSize)
 	whole := int(old.Size / datacopy.BlockSize)
+	e.sameSize = e.sameSize || (isParent && old.Offset == e.Offset && old.Size == e.Size)
 	for i, b := range old.blocks() {
 		at := shift + i
 		if at < 0 || at >= len(e.blocks) || candidates[b.pack] < 0 || b.length == 0 {
@@ -190,6 +192,12 @@ func (e *parentExtent) noteMap(old indexedExtent, candidates []int) {
 
 // storeExtent reads the blocks of an extent that it cannot inherit, and packs those that are new.
 func (w *batchWriter) storeExtent(ctx context.Context, e datacopy.Extent, old *parentExtent) error {
+	if old.sameSize && !slices.Contains(old.blocks, block{}) && w.changes.Untouched(e) {
+		w.meter.Add(e.Size)
+		w.addExtent(e, slices.Clone(old.blocks), old)
+		return nil
+	}
+
 	blocks := make([]block, 0, len(old.blocks))
 	inheritUpTo := func(size int64) {
 		if n := blocksIn(size); n > len(blocks) {

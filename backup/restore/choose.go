@@ -44,15 +44,16 @@ type criteria struct {
 	bin        string // has the programs that must be able to recover the backup; empty if it is only extracted
 	onlyBackup string // if not empty, the ID of the one backup that may be chosen
 	ownWALOnly bool   // recovery ends with the backup
+	keepsNoWAL bool   // the WAL is verified, but most of it is not needed
 	fillsGaps  bool   // missing WAL is copied from the other repository
 }
 
-// chooser is the first step of an attempt. It finds a route, and writes no local file.
+// chooser is the first step of an attempt. It finds a route, and writes only to the spool.
 type chooser struct {
 	criteria
+	workspace
 	from     source
 	findings badBackups // of earlier attempts
-	report   func(datacopy.Progress)
 
 	// It keeps these up to date even if it fails.
 	gaps   []model.ArchiveGap // that it or an earlier attempt has met with this source
@@ -64,18 +65,27 @@ type chooser struct {
 func (c *chooser) archive() archive.Store { return archive.Trusted(c.from.archive(), c.Trusted) }
 
 // plan chooses the backup, verifies the WAL after it and finds where recovery must end.
-func (c *chooser) plan(ctx context.Context) (r route, err error) {
+func (c *chooser) plan(ctx context.Context) (route, error) {
+	return c.planAnd(ctx, func(repository.Record) {})
+}
+
+// planAnd is like plan, and calls begin with its first choice before it verifies any WAL.
+func (c *chooser) planAnd(ctx context.Context, begin func(repository.Record)) (r route, err error) {
 	r.from = c.from
 	var tooLate []string
-	for {
+	for isFirst := true; ; isFirst = false {
 		var history model.TimelineHistory
 		r.backup, history, err = c.choose(tooLate)
 		if err != nil {
 			return r, err
 		}
+		room := c.budget().KeptWAL(r.backup.Size)
+		if isFirst {
+			begin(r.backup)
+		}
 
 		r.wal = archive.WAL{Store: c.archive(), History: history, SegmentSize: r.backup.SegmentSize}
-		r.stop, err = c.resolve(ctx, r)
+		r.stop, err = c.resolve(ctx, r, room)
 		switch {
 		case errors.Is(err, archive.ErrLaterBackup): // the clock of the host that took it was behind
 			tooLate = append(tooLate, r.backup.ID)
@@ -113,7 +123,8 @@ func explainGap(err error, r route) error {
 	return e.WithHint("to get the data up to there, use --to-time %s", last)
 }
 
-func (c *chooser) resolve(ctx context.Context, r route) (archive.Stop, error) {
+// resolve verifies the WAL of r, and keeps up to room bytes of it in the spool.
+func (c *chooser) resolve(ctx context.Context, r route, room int64) (archive.Stop, error) {
 	if b := r.backup.BaseBackup; b.Detached || c.ownWALOnly {
 		if c.Target.HasTarget() && c.Target.LSN != b.End {
 			return archive.Stop{}, model.PermanentFailure(fmt.Errorf("the WAL after backup %s has expired", b.ID))
@@ -138,13 +149,17 @@ func (c *chooser) resolve(ctx context.Context, r route) (archive.Stop, error) {
 
 	total := int64(max(listed, r.backup.End) - r.backup.Start)
 	m := datacopy.Meter{Report: c.report, Step: "verifying WAL", OfWAL: true, Total: total}
+	if c.keepsNoWAL {
+		room = 0
+	}
+	getNext := c.spool.reader(r.wal, r.backup.Start, max(listed, r.backup.End), room)
 	r.wal.Store = watchedStore{Store: store, get: func(name string) (io.ReadCloser, error) {
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}
 		m.Add(r.wal.SegmentSize)
 
-		f, err := store.Get(name)
+		f, err := getNext(name)
 		if errors.Is(err, fs.ErrNotExist) && c.fillsGaps && c.from.Other != nil {
 			if err := c.from.Repository.CatchUp(c.from.Other, []string{name}); err != nil { // the next check would
 				return nil, err

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"os/exec"
 	"path/filepath"
+	"runtime"
+	"strconv"
 	"time"
 
 	"github.com/pgctl/pgctl/backup/datacopy"
@@ -96,7 +98,8 @@ func (a *attempt) drill(ctx context.Context, job Drill) (result drillResult, err
 	}
 
 	pgdata := filepath.Join(a.dir, "pgdata")
-	files, err := a.extract(ctx, r.backup, extractOptions{dataDir: pgdata, keptWAL: r.replayRoom(), peers: job.Peers})
+	options := extractOptions{dataDir: pgdata, keptWAL: r.replayRoom(), durable: true, peers: job.Peers}
+	files, err := a.extract(ctx, r.backup, options)
 	if err != nil {
 		return result, err
 	}
@@ -110,6 +113,8 @@ func (a *attempt) drill(ctx context.Context, job Drill) (result drillResult, err
 		return result, err
 	}
 	defer server.close()
+	_ = a.spool.close()
+	_ = datacopy.SyncAll(ctx, []string{a.dir}) // only for its time; the server may remove a file meanwhile
 	recovered := time.Now()
 
 	notes, err = p.compare(ctx, server, job.Peers, notes)
@@ -157,7 +162,8 @@ func (p replayer) amcheck(ctx context.Context, s *server, notes []string) ([]str
 		return nil, fmt.Errorf("failed to prepare for pg_amcheck: %w", err)
 	}
 
-	args := []string{"--all", "--install-missing", "-h", s.dir, "-U", config.AgentRole}
+	jobs := strconv.Itoa(min(runtime.GOMAXPROCS(0), datacopy.Workers()))
+	args := []string{"--all", "--install-missing", "-h", s.dir, "-U", config.AgentRole, "--jobs", jobs}
 	failure := p.runTool(ctx, "pg_amcheck", args...)
 	if failure == nil {
 		return notes, nil

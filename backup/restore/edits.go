@@ -19,7 +19,7 @@ import (
 )
 
 // patchFile holds archive.Edits.Patches as JSON, for restore_command. It is relative to the data directory.
-const patchFile = SpoolDir + "/patches.json"
+const patchFile = NotesDir + "/patches.json"
 
 // ApplyPatches edits the copy at path of a segment as the restore job has asked. It must run in the data directory. It
 // fails with fs.ErrNotExist if the job has left no file of patches. After a failed write, the copy is partly edited and
@@ -67,7 +67,7 @@ func (w workspace) clearRelocated(edits archive.Edits) (err error) {
 // directories.
 func (w workspace) prepareEdits(dataDir string, edits archive.Edits) error {
 	patches, err := json.Marshal(edits.Patches)
-	err = errors.Join(err, os.MkdirAll(filepath.Join(dataDir, SpoolDir), 0o700),
+	err = errors.Join(err, os.MkdirAll(filepath.Join(dataDir, NotesDir), 0o700),
 		os.WriteFile(filepath.Join(dataDir, patchFile), patches, 0o600))
 	if err != nil || len(edits.Tablespaces) == 0 {
 		return err
@@ -141,7 +141,7 @@ func (s *server) reviveDatabases(ctx context.Context, overwritten []string) (not
 
 // checkCreatedTablespaces is CheckTablespaces for all WAL in pgdata.
 func checkCreatedTablespaces(pgdata string) error {
-	if err := os.MkdirAll(filepath.Join(pgdata, SpoolDir), 0o700); err != nil {
+	if err := os.MkdirAll(filepath.Join(pgdata, NotesDir), 0o700); err != nil {
 		return err
 	}
 
@@ -157,7 +157,7 @@ func checkCreatedTablespaces(pgdata string) error {
 // CheckTablespaces returns an error if replaying the segment at path in pgdata would create a tablespace in a location
 // that another data directory uses. Recovery would write into that one's files.
 func CheckTablespaces(pgdata, path string) error {
-	locations, err := archive.CreatedTablespaces(path, filepath.Join(pgdata, SpoolDir))
+	locations, err := archive.CreatedTablespaces(path, filepath.Join(pgdata, NotesDir))
 	if err != nil {
 		return fmt.Errorf("look for new tablespaces: %v", err) // not %w: this is not the end of WAL
 	}

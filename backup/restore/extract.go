@@ -4,9 +4,12 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"sync"
+	"sync/atomic"
 
 	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/backup/repository"
+	"github.com/pgctl/pgctl/postgres/archive"
 	"github.com/pgctl/pgctl/system/reserve"
 )
 
@@ -33,7 +36,10 @@ type baseFiles struct {
 func (a *attempt) extract(ctx context.Context, b repository.Record, o extractOptions) (files baseFiles, err error) {
 	files = baseFiles{dataDir: o.dataDir, partial: o.omits != nil}
 	files.ExtractResult, err = a.chooser.from.Extract(ctx, b, repository.ExtractOptions{
-		Target:     &datacopy.Target{Dir: o.dataDir, Link: a.link, Seed: a.Seed, Scratch: files.partial},
+		Target: &datacopy.Target{
+			Dir: o.dataDir, Link: a.link, Seed: a.Seed, UsesUpSeed: a.UsesUpSeed, HasSpool: a.spool != nil,
+			Scratch: files.partial,
+		},
 		Durable:    o.durable,
 		Omits:      o.omits,
 		CheckSpace: func(missing reserve.Need) error { return a.checkSpace(o.dataDir, missing, o.keptWAL) },
@@ -52,6 +58,71 @@ func (a *attempt) extract(ctx context.Context, b repository.Record, o extractOpt
 		files.salvaged = a.losses == emptyLost
 	}
 	return files, err
+}
+
+// prepareAndExtract carries out the first two steps in the job's directory. It extracts the backup that is chosen first
+// while its WAL is verified, since that is nearly always the one.
+func (a *attempt) prepareAndExtract(ctx context.Context) (route, baseFiles, error) {
+	var early earlyExtraction
+	extracting, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	a.chooser.report = func(p datacopy.Progress) {
+		if !early.isRunning.Load() {
+			a.report(p)
+		}
+	}
+	r, err := a.chooser.planAnd(ctx, func(b repository.Record) {
+		if b.CheckUndamaged(a.chooser.Target) == nil {
+			early.start(extracting, a, b)
+		}
+	})
+	if err == nil {
+		err = r.backup.CheckUndamaged(a.chooser.Target)
+	}
+
+	// The directories of tablespaces that the WAL creates must be cleared before the extraction.
+	fits := err == nil && early.backup == r.backup.ID && len(r.stop.Edits.Tablespaces) == 0
+	if !fits {
+		cancel()
+	}
+	early.Wait()
+	if fits {
+		if early.err == nil {
+			early.err = a.checkSpace(a.dir, reserve.Need{}, r.replayRoom())
+		}
+		return r, early.files, early.err
+	}
+
+	a.lostBlocks = false // those of another backup
+	if err == nil {
+		err = a.clearRelocated(r.stop.Edits)
+	}
+	if err != nil {
+		return r, baseFiles{}, err
+	}
+	files, err := a.extract(ctx, r.backup, extractOptions{dataDir: a.dir, keptWAL: r.replayRoom()})
+	return r, files, err
+}
+
+// earlyExtraction is one that runs in the background. Its results are valid after Wait.
+type earlyExtraction struct {
+	sync.WaitGroup
+	backup    string // ID; empty unless it was started
+	isRunning atomic.Bool
+
+	files baseFiles
+	err   error
+}
+
+func (e *earlyExtraction) start(ctx context.Context, a *attempt, b repository.Record) {
+	e.backup = b.ID
+	e.isRunning.Store(true)
+	leastWAL := route{backup: b, wal: archive.WAL{SegmentSize: b.SegmentSize}, stop: archive.Stop{End: b.End}}.replayRoom()
+	e.Go(func() {
+		defer e.isRunning.Store(false)
+		e.files, e.err = a.extract(ctx, b, extractOptions{dataDir: a.dir, keptWAL: leastWAL})
+	})
 }
 
 // describeBadPacks returns the notes on the packs that the extraction has found bad, if all their blocks were replaced.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 
 	"github.com/pgctl/pgctl/backup/datacopy"
 	"github.com/pgctl/pgctl/model"
@@ -55,11 +56,11 @@ type outcome struct {
 	recovered bool // see attempt; no other may follow
 }
 
+// newAttempt returns one that must be passed to try.
 func (j *restorer) newAttempt(from source) *attempt {
-	return &attempt{
-		workspace: j.workspace,
-		chooser:   chooser{criteria: j.criteria, from: from, findings: j.findings, report: j.report},
-	}
+	w := j.workspace
+	w.spool = newSpool(filepath.Join(w.dir, datacopy.SpoolDir))
+	return &attempt{workspace: w, chooser: chooser{criteria: j.criteria, from: from, findings: j.findings, workspace: w}}
 }
 
 // prepare plans the recovery, and removes what an earlier attempt has left in its way.
@@ -74,6 +75,7 @@ func (a *attempt) prepare(ctx context.Context) (route, error) {
 // try carries out an attempt, and keeps what that has found out about its backup.
 func (j *restorer) try(a *attempt, restore steps) error {
 	err := restore(a)
+	_ = a.spool.close() // a recovery has done so before it has synced its files
 
 	j.findings = append(j.findings, a.findings...)
 	j.warning = ""
@@ -175,9 +177,6 @@ func (j *restorer) withFallback(ctx context.Context, from source, restore steps)
 		}
 
 		gaps = a.chooser.gaps
-		if err := j.clearSpool(); err != nil {
-			return outcome{err: err}
-		}
 	}
 	return last
 }
@@ -186,9 +185,6 @@ func (j *restorer) withFallback(ctx context.Context, from source, restore steps)
 func (j *restorer) fromOther(ctx context.Context, other source, failure error, restore steps) (note string, _ outcome) {
 	j.waiter.Waiting(nil)
 	j.report(datacopy.Progress{Step: "turning to the other repository"})
-	if err := j.clearSpool(); err != nil {
-		return "", outcome{err: err}
-	}
 
 	check := other.Repository.AwaitResponsive
 	if errors.Is(failure, model.ErrPermanent) { // the other will hardly do better
@@ -217,9 +213,6 @@ func (j *restorer) fromOther(ctx context.Context, other source, failure error, r
 func (j *restorer) lastResort(ctx context.Context, last outcome, restore steps) error {
 	if !last.allowsRetry(ctx) || j.incomplete == nil || (!j.Target.Salvage && !j.partial) {
 		return last.err
-	}
-	if err := j.clearSpool(); err != nil {
-		return err
 	}
 
 	a := j.newAttempt(j.incomplete.from)

@@ -132,14 +132,7 @@ func (j *restorer) alongRoute(
 		}
 	}
 
-	r, err := a.prepare(ctx)
-	if err != nil {
-		return err
-	}
-	if err := r.backup.CheckUndamaged(j.Target); err != nil {
-		return err
-	}
-	files, err := a.extract(ctx, r.backup, extractOptions{dataDir: a.dir, keptWAL: r.replayRoom()})
+	r, files, err := a.prepareAndExtract(ctx)
 	if err != nil {
 		return err
 	}
@@ -164,13 +157,14 @@ func (c *chooser) extend(ctx context.Context, earlier route) (r route, continues
 	rest := r // only the new WAL is read
 	rest.backup.Start = earlier.stop.Start
 	rest.backup.End = earlier.stop.End
-	r.stop, err = c.resolve(ctx, rest)
+	room := c.budget().KeptWAL(0)
+	r.stop, err = c.resolve(ctx, rest, room)
 	if err != nil {
 		return r, false, err
 	}
 
 	if len(earlier.stop.Edits.Patches)+len(r.stop.Edits.Patches) > 0 { // an edit depends on the WAL before and after it
-		r.stop, err = c.resolve(ctx, r)
+		r.stop, err = c.resolve(ctx, r, room)
 		return r, reflect.DeepEqual(r.stop.Edits.Patches, earlier.stop.Edits.Patches), err
 	}
 	r.stop.LastCommit = clock.Later(r.stop.LastCommit, earlier.stop.LastCommit)

@@ -35,7 +35,7 @@ func (s RebuildStandby) Run(ctx context.Context, report func(RestoreUpdate)) err
 		return err
 	}
 
-	j := &restorer{workspace: w, criteria: criteria{Goal: s.Goal}}
+	j := &restorer{workspace: w, criteria: criteria{Goal: s.Goal, keepsNoWAL: true}}
 	var result RestoreUpdate
 	_, err = j.fromEither(ctx, func(a *attempt) (err error) {
 		result, err = a.rebuildStandby(ctx)

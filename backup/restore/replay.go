@@ -20,6 +20,7 @@ import (
 	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/postgres/session"
 	"github.com/pgctl/pgctl/postgres/wal"
+	"github.com/pgctl/pgctl/system/process"
 )
 
 // replayer is the third step of an attempt, and the last of a live clone. It recovers files along a route, in a
@@ -100,7 +101,26 @@ func (p replayer) replay(ctx context.Context, post PostRestore) (reached string,
 	if err != nil {
 		return "", err
 	}
-	return reached + losses.text, losses.removeStaleMaps()
+	if err := losses.removeStaleMaps(); err != nil {
+		return "", err
+	}
+	return reached + losses.text, p.sync(ctx)
+}
+
+// sync makes the files durable, which the temporary server does not. Until then nothing uses them but another attempt,
+// which hashes them again.
+func (p replayer) sync(ctx context.Context) error {
+	p.report(datacopy.Progress{Step: "syncing the files"})
+	dirs := slices.Collect(maps.Keys(p.space.WithLinks(p.dataDir)))
+	err := datacopy.SyncAll(ctx, dirs)
+	if err == nil || ctx.Err() != nil {
+		return err
+	}
+
+	for _, dir := range dirs {
+		err = errors.Join(err, emptyDir(dir))
+	}
+	return fmt.Errorf("sync the restored files: %w", err)
 }
 
 // finish stops a server that has recovered the files, and describes the point that it has reached.
@@ -161,17 +181,19 @@ func (p replayer) recoverySettings() map[string]string {
 		"log_checkpoints": "off",
 		"wal_log_hints":   "on",
 		"wal_recycle":     "off",
+		"huge_pages":      "off", // they are set aside for the instances
+		"shared_buffers":  fmt.Sprint(replayBuffers(p.SharedBuffers, process.Memory(os.Getpid()).LeftBytes)>>10, "kB"),
 
 		"checkpoint_completion_target": "0", // WAL is removed only at the end of a restartpoint
 	}
 	maps.Copy(settings, p.targetSettings())
-
-	if p.partial {
-		settings["fsync"] = "off" // the data is thrown away
-	} else if p.reflinked {
-		settings["recovery_init_sync_method"] = "syncfs" // the files have only new metadata
-	}
 	return settings
+}
+
+// replayBuffers returns the bytes of shared_buffers for a recovery. Its cluster may be running on the same host.
+func replayBuffers(ofCluster, memoryLeft int64) int64 {
+	const least = 128 << 20 // PostgreSQL's default
+	return max(min(ofCluster, memoryLeft/4), least)
 }
 
 // targetSettings returns the settings that make recovery follow the route.
@@ -183,7 +205,7 @@ func (p replayer) targetSettings() map[string]string {
 	command := slices.Concat([]string{p.binary, "wal", "get"}, p.from.walOptions(),
 		[]string{"--timeline", timeline, "--last", p.wal.Segment(p.stop.End - 1)})
 	return map[string]string{
-		"restore_command":          config.ShellCommand(command...) + " %f %p",
+		"restore_command":          p.spool.restoreCommand(p.dataDir, config.ShellCommand(command...)+" %f %p"),
 		"recovery_target_timeline": timeline,
 		"recovery_target_action":   "promote",
 		// An exclusive target would need the next record, which may not be archived.
@@ -202,7 +224,7 @@ func (p replayer) finishRecovery(ctx context.Context) (model.TimelineSwitch, err
 	path := filepath.Join(p.dataDir, "pg_wal", wal.HistoryName(data.Timeline))
 	text, err := os.ReadFile(path)
 	h, parseErr := model.ParseHistory(string(text))
-	if err := errors.Join(err, parseErr, os.RemoveAll(filepath.Join(p.dataDir, SpoolDir))); err != nil {
+	if err := errors.Join(err, parseErr, p.spool.close(), os.RemoveAll(filepath.Join(p.dataDir, NotesDir))); err != nil {
 		return model.TimelineSwitch{}, err
 	}
 

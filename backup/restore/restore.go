@@ -6,6 +6,8 @@
 //  2. Extracting (attempt.extract) writes the files of that backup and returns baseFiles.
 //  3. Replaying (replayer) recovers those files along the route, in a temporary PostgreSQL.
 //
+// Where time counts, the first two run at once. The WAL waits for the third in a spool.
+//
 // After a failure, the restorer may make a new attempt: with another backup, with the other repository, and at last
 // without lost blocks. A copy of a running instance has no repository and no restorer; a transfer provides its files.
 //
@@ -25,8 +27,9 @@ import (
 	"github.com/pgctl/pgctl/postgres/control"
 )
 
-// SpoolDir is the directory inside the data directory in which restore_command keeps prefetched WAL.
-const SpoolDir = "pgctl_prefetch"
+// NotesDir is the directory inside the data directory with what one restore_command must know of the job, or of the
+// command before.
+const NotesDir = "pgctl_prefetch"
 
 const stepReplay = "replaying WAL"
 
@@ -59,6 +62,8 @@ type KnownBackups struct {
 type Postgres struct {
 	Bin        string            `json:"bin"`                  // directory of its programs
 	Parameters map[string]string `json:"parameters,omitempty"` // see config.DataParameters
+	// SharedBuffers is that of the cluster, in bytes. The server gets less if the host is short of memory.
+	SharedBuffers int64 `json:"sharedBuffers,omitempty"`
 }
 
 // Layout says where the files of an instance are, besides the job's working directory. With the zero value, all are
@@ -67,6 +72,7 @@ type Layout struct {
 	Incarnation model.Incarnation `json:"incarnation,omitempty"` // names its directories in tablespaces
 	WALDir      string            `json:"walDir,omitempty"`      // to which pg_wal links, if any
 	Seed        string            `json:"seed,omitempty"`        // older data that spares transfers; see datacopy.Target
+	UsesUpSeed  bool              `json:"usesUpSeed,omitempty"`  // likewise
 }
 
 // PostRestore says how recovered data is changed for the cluster that gets it.

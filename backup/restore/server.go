@@ -21,6 +21,7 @@ import (
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/archive"
 	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/postgres/wal"
 )
 
@@ -30,14 +31,14 @@ type server struct {
 	cmd      *exec.Cmd
 	promoted chan struct{}
 	exited   chan struct{}
-	restored func() // is called for each segment that restore_command has fetched
+	restored func(segment string) // is called for each segment that restore_command has fetched
 	waiter   *repository.Waiter
 
 	wal     archive.WAL       // what restore_command reads
 	source  map[string]string // the settings in the base backup
 	partial bool              // most databases are holes
 
-	redoBegan time.Time // valid once it is promoted; before that, it has synced the files
+	redoBegan time.Time // valid once it is promoted
 
 	// From its log; valid once it has exited.
 	err      error
@@ -54,7 +55,7 @@ func (p replayer) newServer(settings map[string]string) *server {
 		partial:  p.partial,
 		promoted: make(chan struct{}),
 		exited:   make(chan struct{}),
-		restored: func() {},
+		restored: func(string) {},
 		waiter:   p.waiter,
 	}
 	// The working directory is private and is removed with the job, but its real path may be too long for a socket.
@@ -74,7 +75,15 @@ func (p replayer) startRecovery(ctx context.Context) (*server, error) {
 	s := p.newServer(settings)
 	s.source = source
 	m := datacopy.Meter{Report: p.report, Step: stepReplay, OfWAL: true, Total: int64(p.stop.End - p.backup.Start)}
-	s.restored = func() { m.Add(p.wal.SegmentSize) }
+	start, err := p.startOfRedo(ctx)
+	if err != nil {
+		return nil, err
+	}
+	feeder := startFeeder(p.spool, p.route, start, p.budget().Prefetch())
+	s.restored = func(segment string) {
+		feeder.restored(segment)
+		m.Add(p.wal.SegmentSize)
+	}
 
 	maps.Copy(settings, p.recoverySettings())
 	if p.unpromoted {
@@ -89,6 +98,15 @@ func (p replayer) startRecovery(ctx context.Context) (*server, error) {
 		return nil, err
 	}
 	return s, s.start(ctx, p.Bin, p.dataDir)
+}
+
+// startOfRedo returns where the recovery will begin. That of a head start goes on from its last restartpoint.
+func (p replayer) startOfRedo(ctx context.Context) (model.LSN, error) {
+	if _, err := os.Stat(filepath.Join(p.dataDir, "backup_label")); err == nil {
+		return p.backup.Start, nil
+	}
+	data, err := control.ReadControlData(ctx, p.Bin, p.dataDir)
+	return data.Redo, err
 }
 
 // configureRecovery replaces the configuration in a base backup, which is the source's and may be torn.
@@ -109,12 +127,13 @@ func configureRecovery(pgdata string, settings map[string]string) (err error) {
 		err = errors.Join(err, os.WriteFile(filepath.Join(pgdata, name), []byte(text), 0o600))
 	}
 	return errors.Join(err, os.RemoveAll(filepath.Join(pgdata, "standby.signal")),
-		os.MkdirAll(filepath.Join(pgdata, SpoolDir), 0o700))
+		os.MkdirAll(filepath.Join(pgdata, NotesDir), 0o700))
 }
 
 func (s *server) start(ctx context.Context, bin, pgdata string) error {
 	s.redoBegan = time.Now() // in case it does not log that
-	s.cmd = exec.CommandContext(ctx, filepath.Join(bin, "postgres"), "-D", pgdata)
+	// See replayer.sync. As an option, the setting cannot outlast this server.
+	s.cmd = exec.CommandContext(ctx, filepath.Join(bin, "postgres"), "-D", pgdata, "-c", "fsync=off")
 	s.cmd.Cancel = func() error { return s.cmd.Process.Signal(syscall.SIGQUIT) }
 	log, err := s.cmd.StderrPipe()
 	if err != nil {
@@ -134,7 +153,7 @@ func (s *server) start(ctx context.Context, bin, pgdata string) error {
 
 var (
 	commitPattern  = regexp.MustCompile(`LOG:  last completed transaction was at log time (.*)`)
-	segmentPattern = regexp.MustCompile(`LOG:  restored log file "\w+" from archive`) // other files have a suffix
+	segmentPattern = regexp.MustCompile(`LOG:  restored log file "(\w+)" from archive`) // other files have a suffix
 	unreadPattern  = regexp.MustCompile(`FATAL:  could not restore file "(\w+)" from archive`)
 	failurePattern = regexp.MustCompile(`(?:FATAL:  |PANIC:  |^pgctl: |^error: )(.*)`)
 )
@@ -154,9 +173,9 @@ func (s *server) readLog(log io.Reader) {
 		if promoted != nil && strings.Contains(line, "LOG:  redo starts at ") {
 			s.redoBegan = time.Now()
 		}
-		if promoted != nil && segmentPattern.MatchString(line) {
+		if m := segmentPattern.FindStringSubmatch(line); m != nil && promoted != nil {
 			s.waiter.Waiting(nil)
-			s.restored()
+			s.restored(m[1])
 		}
 		if cause, ok := strings.CutPrefix(line, WaitingPrefix); ok {
 			s.waiter.Waiting(errors.New(cause))

@@ -99,7 +99,10 @@ func (x Extraction) Run(ctx context.Context, report func(datacopy.Progress)) (ou
 		}
 		options := extractOptions{dataDir: out.Dir, keptWAL: r.walSize(), durable: true, readOnly: true}
 		files, err = a.extract(ctx, r.backup, options)
-		return err
+		if err != nil {
+			return err
+		}
+		return a.addWAL(ctx, r)
 	}
 	last := j.withFallback(ctx, from, restore)
 	if err := j.lastResort(ctx, last, restore); err != nil {
@@ -113,9 +116,6 @@ func (x Extraction) Run(ctx context.Context, report func(datacopy.Progress)) (ou
 	out.Warnings = j.warnings(r, files)
 	out.shortfalls = append(j.shortfalls(), x.emptyUnlogged(r, out.Dir)...)
 	out.Losses = x.named(files.losses(), out.Dir)
-	if err := j.addWAL(ctx, r); err != nil {
-		return out, err
-	}
 	return out, replayer{workspace: j.workspace, route: r, baseFiles: files}.leaveToRecover(ctx)
 }
 
@@ -208,7 +208,6 @@ func (p replayer) leaveToRecover(ctx context.Context) error {
 		"unix_socket_directories":  p.dataDir,
 		"hot_standby":              "off",
 		"restore_command":          "false",
-		"fsync":                    "on",
 		"recovery_target_timeline": fmt.Sprint(p.wal.SegmentTimeline(p.stop.End - 1)),
 		"min_wal_size":             "2GB",
 		"max_wal_size":             "2GB",
@@ -217,7 +216,7 @@ func (p replayer) leaveToRecover(ctx context.Context) error {
 	return errors.Join(
 		p.prepareEdits(p.dataDir, p.stop.Edits),
 		configureRecovery(p.dataDir, settings),
-		os.RemoveAll(filepath.Join(p.dataDir, SpoolDir)),
+		os.RemoveAll(filepath.Join(p.dataDir, NotesDir)),
 		os.Chmod(p.dataDir, 0o700),
 		durable.SyncFileSystems(p.dataDir),
 	)
@@ -234,7 +233,7 @@ func (w workspace) addSegments(ctx context.Context, r route) error {
 
 	return datacopy.Each(ctx, segments, func(_ context.Context, n int) error {
 		at := first + model.LSN(n)*size
-		f, err := r.from.Repository.Get(r.wal.Key(at))
+		f, err := w.spool.take(r.from.Repository, r.wal.Key(at))
 		if err != nil {
 			return err
 		}

@@ -51,10 +51,14 @@ func (p replayer) replayUnpromoted(ctx context.Context) (none model.TimelineSwit
 	err = errors.Join(
 		p.finishEdits(p.dataDir, p.stop.Edits),
 		cutWAL(filepath.Join(p.dataDir, "pg_wal"), fork, p.wal.SegmentSize),
-		os.RemoveAll(filepath.Join(p.dataDir, SpoolDir)),
+		p.spool.close(),
+		os.RemoveAll(filepath.Join(p.dataDir, NotesDir)),
 		os.Remove(filepath.Join(p.dataDir, "recovery.signal")),
 		control.WriteDurable(filepath.Join(p.dataDir, "standby.signal"), nil),
 	)
+	if err == nil {
+		err = p.sync(ctx)
+	}
 	if err != nil {
 		return none, err
 	}

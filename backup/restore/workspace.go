@@ -15,12 +15,13 @@ import (
 	"github.com/pgctl/pgctl/system/reserve"
 )
 
-// workspace is where a job writes its data and reports its progress. It does not change while the job runs.
+// workspace is where a job writes its data and reports its progress. It does not change during an attempt.
 type workspace struct {
 	Layout
 	dir    string // the data directory, or the parent of a temporary one
 	binary string // this program, for restore_command
 	space  reserve.Job
+	spool  *spool // of an attempt; otherwise nil
 	report func(datacopy.Progress)
 	waiter *repository.Waiter // nil unless the job waits out an outage of the repository
 }
@@ -42,8 +43,14 @@ func newWorkspace(layout Layout, report func(datacopy.Progress)) (workspace, err
 	return workspace{Layout: layout, dir: dir, binary: binary, report: report}, err
 }
 
-// clearSpool removes the WAL that restore_command has prefetched.
-func (w workspace) clearSpool() error { return os.RemoveAll(filepath.Join(w.dir, SpoolDir)) }
+// budget returns that of the job's disk.
+func (w workspace) budget() disk.Budget {
+	disks, _ := w.space.Demands(reserve.Need{w.dir: 0})
+	if len(disks) == 0 { // the work itself reports why
+		return disk.Budget{Size: 1}
+	}
+	return disks[0].Budget
+}
 
 // watch is reserve.Job.Watch for the job's directory and any others.
 func (w workspace) watch(ctx context.Context, others ...string) (_ context.Context, end func(error) error) {

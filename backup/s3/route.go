@@ -62,6 +62,8 @@ func (r Route) transport(ca string) (*http.Transport, error) {
 		return nil, err
 	}
 
+	transport.MaxIdleConnsPerHost = 64 // what a restore has in flight
+
 	proxies := httpproxy.Config{HTTPProxy: r.HTTPProxy, HTTPSProxy: r.HTTPSProxy, NoProxy: r.NoProxy}
 	proxyFor := proxies.ProxyFunc()
 	transport.Proxy = func(request *http.Request) (*url.URL, error) { return proxyFor(request.URL) }

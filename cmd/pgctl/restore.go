@@ -23,7 +23,7 @@ func restoreCommand() *command {
 		Timeout: longWaitTimeout,
 		Flags: append(recoveryFlags(),
 			beforeFlag(),
-			&cli.BoolFlag{Name: "use-standby", Usage: "delete the data of a standby to make room"},
+			&cli.BoolFlag{Name: "use-standby", Usage: "rewrite the data of a standby, and open without standbys"},
 			&cli.BoolFlag{Name: "revert", Usage: "cancel a restore, or return to the data that it replaced"},
 			&cli.BoolFlag{Name: "again", Usage: "with --revert, take back the last revert"},
 			oldPrimaryIsDeadFlag()),

@@ -344,6 +344,14 @@ func benchDir(b *testing.B, name string) string {
 	return dir
 }
 
+// locateFirstInstance returns its data directory, and a superuser's connection string.
+func locateFirstInstance(b *testing.B, cluster string) (pgdata, conninfo string) {
+	i := getJSON[api.ClusterDetail](b, "show", cluster).Instances[0]
+	pgdata = filepath.Join(testbed.dir, i.Host, "data/instances", i.Name, string(i.Incarnation), "pgdata")
+	port := benchRun(b, exec.Command("sed", "-n", "4p", pgdata+"/postmaster.pid")) // a baseline has another API
+	return pgdata, fmt.Sprintf("host=%s/%s/run port=%s user=pgctl dbname=postgres", testbed.dir, i.Host, port)
+}
+
 func startPgctlSide(b *testing.B) backupTool {
 	return startPgctlSideOn(b, benchDir(b, "playground/repository"))
 }
@@ -357,10 +365,7 @@ func startPgctlSideOn(b *testing.B, repository string) backupTool {
 		} else if testing.Verbose() {
 			fmt.Print(out)
 		}
-		i := getJSON[api.ClusterDetail](b, "show", name).Instances[0]
-		pgdata = filepath.Join(testbed.dir, i.Host, "data/instances", i.Name, string(i.Incarnation), "pgdata")
-		port := benchRun(b, exec.Command("sed", "-n", "4p", pgdata+"/postmaster.pid")) // a baseline has another API
-		return pgdata, fmt.Sprintf("host=%s/%s/run port=%s user=pgctl dbname=postgres", testbed.dir, i.Host, port)
+		return locateFirstInstance(b, name)
 	}
 	t := backupTool{name: filepath.Base(testbed.binary), repository: repository}
 	copies := 0

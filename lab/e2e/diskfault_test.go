@@ -122,17 +122,8 @@ func newXFSImage(t testing.TB, size int64) string {
 // shutDownDisk makes all I/O fail on the file system that is mounted on dir, until it is mounted again.
 func shutDownDisk(t *testing.T, dir string) {
 	t.Helper()
-	const shutdown, noLogFlush = 0x8004587d, 2 // FS_IOC_SHUTDOWN
-	f, err := os.Open(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer f.Close()
-
-	if err := unix.Syncfs(int(f.Fd())); err != nil { // mountOver has not synced its copy
-		t.Fatal(err)
-	}
-	if err := unix.IoctlSetPointerInt(int(f.Fd()), shutdown, noLogFlush); err != nil {
+	runTool(t, "sync", "-f", dir) // mountOver has not synced its copy
+	if err := dropUnsynced(dir); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -66,7 +66,7 @@ func TestRestoreToQuietTime(t *testing.T) {
 	waitForResult(t, dsn(t, s.name), countNumbers, "20 up to 20")
 }
 
-// The repository goes away while a restore without a target replays more WAL than it has fetched ahead.
+// The repository goes away while a restore without a target fetches its WAL.
 func TestRestoreLosesItsRepository(t *testing.T) {
 	rareCase(t, "backup")
 
@@ -78,9 +78,9 @@ func TestRestoreLosesItsRepository(t *testing.T) {
 		s.exec(target, "select pg_switch_wal()")
 	}
 	mustRun(t, "clone", s.name, "copy", "--wait=false")
-	for deadline := time.Now().Add(waitTimeout); instanceFiles(t, "copy", "*/pgdata.new/pgctl_prefetch/0*") == 0; {
+	for deadline := time.Now().Add(waitTimeout); instanceFiles(t, "copy", "*/pgdata.new/pgctl_spool/0*") == 0; {
 		if time.Sleep(10 * time.Millisecond); time.Now().After(deadline) {
-			t.Fatal("the replay has not begun")
+			t.Fatal("no WAL is being fetched")
 		}
 	}
 	if err := os.Rename(repository, repository+"-away"); err != nil {

@@ -52,6 +52,8 @@ type backupSite struct {
 	files      fileTree
 	// fill leaves some bytes free on the disks of hosts. It is nil unless those are small.
 	fill func(left int64, hosts ...string) (undo func())
+	// afterRestore is nil, or is called as soon as a restore or copy has reported its success.
+	afterRestore func(r *recoveryRound)
 }
 
 const siteRepositories = 3
@@ -321,7 +323,7 @@ var progressPoints = map[string]func(*recoveryRound) (path string, reached bool)
 	},
 	whenCopying: func(r *recoveryRound) (string, bool) { return r.scratchFile("base", 1) },
 	whenReplaying: func(r *recoveryRound) (string, bool) { // with some WAL beyond that of the backup
-		if path, ok := r.scratchFile("pgctl_prefetch/0*", 3); ok {
+		if path, ok := r.scratchFile("pg_wal/0*", 3); ok {
 			return path, true
 		}
 		return r.scratchFile("pg_wal/RECOVERYXLOG", 1)

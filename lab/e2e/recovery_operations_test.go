@@ -542,6 +542,7 @@ func (r *recoveryRound) replaceBy(fork fork, work func()) {
 	dsn := r.ledger.target()
 	r.ledger.connectTo("", false)
 	work()
+	r.restored()
 	r.start()
 	facts := r.observe(r.name)
 	r.ledger.with(func(h *oracle.History) {
@@ -554,6 +555,12 @@ func (r *recoveryRound) replaceBy(fork fork, work func()) {
 	r.undoable = true
 	r.feed.replaced = true
 	r.ledger.connectTo(dsn, true)
+}
+
+func (r *recoveryRound) restored() {
+	if r.site.afterRestore != nil {
+		r.site.afterRestore(r)
+	}
 }
 
 // forkAt expects the data of a moment.
@@ -620,6 +627,7 @@ func (r *recoveryRound) clone(at time.Time) {
 	if out, err := r.try(input, append(args, operationTimeout)...); err != nil {
 		r.t.Errorf("NOT RESTORABLE: %v\n%s", err, out)
 	} else {
+		r.restored()
 		facts := r.observe(name)
 		if at.IsZero() {
 			want.To = time.Now()

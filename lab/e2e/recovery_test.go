@@ -65,6 +65,13 @@ func TestRecoveryOnFullDisks(t *testing.T) {
 	playRounds(t, newCrampedSite(t), selectedByEnv(), proptest.Seed(), roundsOr(t, 10))
 }
 
+// A recovery syncs its files only at its end, and a power loss drops all that is not synced.
+func TestRecoveryOnVolatileDisks(t *testing.T) {
+	longRun(t)
+
+	playRounds(t, newVolatileSite(t), selectedByEnv(), proptest.Seed(), roundsOr(t, 10))
+}
+
 func roundsOr(t testing.TB, usual int) int {
 	n, err := strconv.Atoi(cmp.Or(os.Getenv(roundsEnv), strconv.Itoa(usual)))
 	if err != nil {

@@ -164,7 +164,7 @@ func TestRestoreInPlaceWithoutRoom(t *testing.T) {
 
 	w := startWriter(t, s.name)
 	wantOutput(t, s.mustRestoreInPlace("--to-time", point, "--use-standby"),
-		"delete the data of standby tight-1", "commits are on one disk", "tight-1 is primary")
+		"rewrite the data of standby tight-1", "commits are on one disk", "tight-1 is primary")
 	waitForResult(t, target, countNumbers, "100 up to 100")
 	waitForResult(t, target, "select count(*) from item", "500000")
 	s.insertUpTo(target, 110)

@@ -17,6 +17,9 @@ func (b Budget) ReplayWAL(segmentSize int64) int64 {
 // Prefetch returns how many bytes of WAL a job may fetch ahead of its replay.
 func (b Budget) Prefetch() int64 { return b.JobRoom() / 8 }
 
+// KeptWAL returns how many bytes of WAL a job may keep for its replay, while it has yet to write data bytes.
+func (b Budget) KeptWAL(data int64) int64 { return max(b.JobRoom()-data-LeastWAL, 0) / 3 }
+
 // WriteRoom returns how many more bytes the disk takes before it is Full.
 func (b Budget) WriteRoom() int64 {
 	if b.Size == 0 {

@@ -92,8 +92,10 @@ func retireOtherIncarnations(e env, cluster *model.Cluster, leadership func(stri
 			return err
 		}
 
-		e.eventf(severityOfRetiring(&e.self), model.EventInstanceKept,
-			"a previous data directory of %s is kept in %s", e.self.Name, describeRetired(other, retired, tablespaces))
+		if !cluster.Status.Restore.Rewrites(incarnation) {
+			e.eventf(severityOfRetiring(&e.self), model.EventInstanceKept,
+				"a previous data directory of %s is kept in %s", e.self.Name, describeRetired(other, retired, tablespaces))
+		}
 	}
 	return nil
 }

@@ -109,6 +109,9 @@ func (j *Janitor) purgeable(state *fsm.State, dir string) (local ha.Local, ok bo
 	if !unwanted || outlivesStore(state, dir) {
 		return local, false
 	}
+	if c, _ := state.Cluster(local.Cluster); c.Status.Restore.Rewrites(local.Incarnation) {
+		return local, false
+	}
 
 	// A clone inherits its system identifier, so it matches the tombstone of an earlier clone of the same name.
 	if i, assigned := state.Instance(local.Instance); assigned && i.Incarnation == local.Incarnation {

@@ -3697,7 +3697,7 @@ components:
         keepMonthly: {type: integer, description: 'One backup of each month stays for `keepMonthly` months after the end of that month, and likewise for years.'}
         keepYearly: {type: integer}
         maxDataLoss: {type: integer, description: in nanoseconds; `maxDataLoss` is the time within which a commit must reach the repository; 0 means one minute.}
-        maxRestoreTime: {type: integer, description: in nanoseconds; `maxRestoreTime` is how long a restore of the latest data from the first repository may take; 0 means no goal.}
+        maxRestoreTime: {type: integer, description: 'in nanoseconds; `maxRestoreTime` is how long a restore of the latest data from the first repository may take. With 0, extra backups only keep the replay of WAL from taking longer than the data.'}
         maxReadRate: {type: string, description: 'The bytes per second that a base backup may read and store, in the syntax of ParseSize; empty means no limit.'}
         maxUploadRate: {type: string}
         keepWriting: {type: boolean, description: '`keepWriting` lets a primary give up WAL that it cannot archive, instead of refusing writes when a disk is full.'}
@@ -3847,7 +3847,7 @@ components:
         suspicion: {$ref: '#/components/schemas/Suspicion', description: '`suspicion` is set for good once a fault is found in one of those. Judge decides whether it counts.'}
         keep: {type: boolean, description: '`keep` exempts the backup from expiry. Once the retention has passed it, it is `detached`: only its own WAL remains, so it is in no recovery window, and is restored by its ID, to its end.'}
         detached: {type: boolean}
-        extra: {type: boolean, description: '`extra` is true if it was taken to keep Backup.MaxRestoreTime. It then displaces no other backup.'}
+        extra: {type: boolean, description: '`extra` is true if it was taken to keep restores short; see Backup.MaxRestoreTime. It then displaces no other backup.'}
         unusable: {type: string, description: '`unusable` is why the last check of the repository found that the backup cannot be restored.'}
         badFile: {type: string, description: 'the file that could not be read, if that is the reason'}
         restoreFailed: {type: string, format: date-time, description: '`restoreFailed` is when a restore or drill last found a file of the backup missing or damaged.'}
@@ -6057,7 +6057,7 @@ components:
         origin: {$ref: '#/components/schemas/Origin', description: '`origin` is where the new data comes from. If it is absent, the last of Status.Replaced is reinstated.'}
         oldPrimaryIsDead: {type: boolean, description: do not wait for unreachable hosts}
         builds: {type: array, items: {$ref: '#/components/schemas/Build'}, description: '`builds` are the data directories that are restored while the cluster still runs, the next primary''s first. Without any, the restore begins after the stop.'}
-        vacated: {type: string, description: '`vacated` is the incarnation of a standby whose data is deleted to make room for the first build, if any.'}
+        vacated: {type: string, description: '`vacated` is the incarnation of a standby whose files the first build takes over, if any.'}
         end: {type: string, examples: [16/B374D848], description: '`end` is how far the archive reached when the builds began, if `origin` has no target and the archive is still growing. The builds go on from there, and cannot finish until `end` is cleared, after the stop.'}
         building: {type: boolean, description: 'the archive reaches the target, so the builds may begin'}
         stopping: {type: boolean, description: false until the restore is known to be possible}
@@ -6562,7 +6562,7 @@ components:
         table: {type: string, description: as in SQL; by default in the schema public}
         undo: {type: boolean, description: '`undo` cancels a pending restore, or else returns to the data that the last restore or undo has replaced.'}
         again: {type: boolean, description: '`again` lets `undo` take back another undo. Without it, a repeated undo changes nothing.'}
-        useStandby: {type: boolean, description: '`useStandby` deletes the data of a standby and restores in its place, where there is no room for a second copy.'}
+        useStandby: {type: boolean, description: '`useStandby` rewrites the data of a standby and makes no second copy, so the cluster opens without standbys.'}
         oldPrimaryIsDead: {type: boolean, description: '`oldPrimaryIsDead` asserts that no instance on an unreachable host is running.'}
         dryRun: {type: boolean}
         revision: {type: integer, description: 'if set, the cluster must still have this one'}

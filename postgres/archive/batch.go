@@ -2,8 +2,6 @@ package archive
 
 import (
 	"errors"
-	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -16,7 +14,7 @@ import (
 	"github.com/pgctl/pgctl/system/userfs"
 )
 
-// Limits of the work that one archive_command or restore_command does ahead of PostgreSQL.
+// Limits of the work that one archive_command does ahead of PostgreSQL.
 const (
 	batchBytes     = 128 << 20
 	batchHistories = 32
@@ -116,75 +114,6 @@ func pushAhead(s Store, dir string, names []string, size int64) (others []string
 		others = append(others, names[i])
 	}
 	return others, errs[0]
-}
-
-// Prefetcher is a Store for recovery. After the wanted segment, it copies the next ones to Spool in parallel.
-type Prefetcher struct {
-	Store
-	Wanted string // name of the file that recovery has asked for
-	Spool  string // an existing directory
-	Room   int64  // bytes that the next segments may take
-}
-
-// Get implements Store.
-func (p Prefetcher) Get(name string) (io.ReadCloser, error) {
-	file := wal.ParseName(filepath.Base(name))
-	if file.Kind != wal.Segment || file.Name != p.Wanted {
-		return p.Store.Get(name)
-	}
-
-	path := filepath.Join(p.Spool, file.Name)
-	if _, err := os.Stat(path); err != nil {
-		if err := p.fetch(file.Name); err != nil {
-			return nil, err
-		}
-		if info, err := os.Stat(path); err == nil && wal.IsSegmentSize(info.Size()) {
-			p.fetchAfter(file, info.Size())
-		}
-	}
-
-	f, err := os.Open(path)
-	if err := errors.Join(err, os.Remove(path)); err != nil {
-		return nil, fmt.Errorf("read the prefetched segment: %v", err) // not %w: this is not the end of WAL
-	}
-	return f, nil
-}
-
-func (p Prefetcher) fetchAfter(file wal.File, size int64) {
-	inParallel(int(min(p.Room, batchBytes)/size), size, func(i int) {
-		// A failure is repeated, and then reported, if recovery gets that far.
-		_ = p.fetch(wal.SegmentName(file.Timeline, file.Start(size)+model.LSN(int64(i+1)*size), size))
-	})
-}
-
-func (p Prefetcher) fetch(segment string) error {
-	if _, err := os.Stat(filepath.Join(p.Spool, segment)); err == nil {
-		return nil
-	}
-
-	from, err := p.Store.Get(Key(segment))
-	if err != nil {
-		return err
-	}
-	defer func() { _ = from.Close() }() // read-only
-
-	if err := p.spool(segment, from); err != nil {
-		return fmt.Errorf("fetch %s: %v", segment, err) // not %w: this is not the end of WAL
-	}
-	return nil
-}
-
-// spool writes a segment to p.Spool, where it gets its name only when it is complete.
-func (p Prefetcher) spool(segment string, from io.Reader) error {
-	to, err := os.CreateTemp(p.Spool, "partial")
-	if err != nil {
-		return err
-	}
-	_, err = io.Copy(to, from)
-	if err := errors.Join(err, to.Close()); err != nil {
-		return err
-	}
-	return os.Rename(to.Name(), filepath.Join(p.Spool, segment))
 }
 
 // FirstMissing returns the name of the first segment of history h between two LSNs that s lacks, or "". later reports

@@ -57,6 +57,12 @@ func LogLimit(parameters map[string]string, size, free int64) int64 {
 	return max(min(parseSize(declared, kB, min(size/256, usual)), free/16), mB)
 }
 
+// SharedBuffers returns the bytes of shared_buffers.
+func SharedBuffers(parameters map[string]string) int64 {
+	const page = 8 << 10
+	return parseSize(Value(parameters, "shared_buffers"), page, parseSize(DefaultSharedBuffers, page, 0))
+}
+
 // parameter returns the value of a parameter whose name may be in any case, or "".
 func parameter(parameters map[string]string, name string) string {
 	for key, value := range parameters {

@@ -59,7 +59,7 @@ func (c SetRestore) apply(t *tx) error {
 }
 
 // VacateStandby takes the next step in freeing the place of the standby that a pending restore displaces. It has the
-// standby reinitialized, which first takes it out of the sync rule. Once that has happened, it lets the host delete the
+// standby reinitialized, which first takes it out of the sync rule. Once that has happened, it lets the host use up the
 // data. It fails with model.CodeConflict if the cluster has changed.
 type VacateStandby struct {
 	Cluster string `json:"cluster"`

@@ -244,7 +244,11 @@ func (a *Agent) prepareRestore(
 
 // replayServer describes the server that replays WAL for c.
 func replayServer(c *model.Cluster, pg *control.Handle) restore.Postgres {
-	return restore.Postgres{Bin: pg.Version.Bin, Parameters: config.DataParameters(c.Spec.Parameters)}
+	return restore.Postgres{
+		Bin:           pg.Version.Bin,
+		Parameters:    config.DataParameters(c.Spec.Parameters),
+		SharedBuffers: config.SharedBuffers(c.Spec.Parameters),
+	}
 }
 
 // postRestoreFor returns what makes recovered data that of c.

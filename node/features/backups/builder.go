@@ -5,9 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"io/fs"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -119,13 +117,29 @@ func isFinal(err error, found model.RestoreFindings) bool {
 	return errors.Is(err, model.ErrPermanent) || errors.Is(err, model.ErrNoSpace) || len(found.BadBackups) > 0
 }
 
-// awaitRemoval waits until another incarnation of an instance has left the disk, under any name.
-func awaitRemoval(ctx context.Context, pg *control.Handle, other model.Incarnation) error {
-	isOther := func(e fs.DirEntry) bool { return strings.HasPrefix(e.Name(), string(other)) }
-	return clock.Poll(ctx, askInterval, func() (bool, error) {
-		entries, err := userfs.Own.ReadDir(filepath.Dir(pg.Dir()))
-		return !slices.ContainsFunc(entries, isOther), err
+// awaitVacated returns the data directory of a standby whose place pg takes, once that standby has left the cluster for
+// good and is stopped. It returns "" if the directory is gone.
+func (b *Builder) awaitVacated(
+	ctx context.Context, pg *control.Handle, cluster string, standby model.Incarnation,
+) (pgdata string, err error) {
+	parent := filepath.Dir(pg.Dir())
+	err = clock.Poll(ctx, stopInterval/2, func() (bool, error) {
+		if !b.Store.State().IsPurged(cluster, "", standby) {
+			return false, nil
+		}
+
+		entries, err := userfs.Own.ReadDir(parent)
+		for _, e := range entries {
+			if e.Name() == string(standby) { // its agent renames the directory after the stop
+				return false, nil
+			}
+			if strings.HasPrefix(e.Name(), string(standby)) {
+				pgdata = filepath.Join(parent, e.Name(), "pgdata")
+			}
+		}
+		return true, err
 	})
+	return pgdata, err
 }
 
 // build restores the incarnation of i, or collects the result of an earlier daemon's job.
@@ -137,15 +151,17 @@ func (b *Builder) build(
 		return result, err
 	}
 
+	var vacated string
 	if c.Status.Restore.Displaces(i.Name) {
-		report(buildStatus{Progress: datacopy.Progress{Step: "deleting the data of " + i.Name}})
-		if err := awaitRemoval(ctx, pg, c.Status.Restore.Vacated); err != nil {
+		report(buildStatus{Progress: datacopy.Progress{Step: "taking " + i.Name + " out of the cluster"}})
+		vacated, err = b.awaitVacated(ctx, pg, c.Name, c.Status.Restore.Vacated)
+		if err != nil {
 			return result, err
 		}
 	}
 
 	standby := c.Status.Restore.Builds[0].Incarnation != i.Incarnation
-	prepare := func() (control.Restore, error) { return b.buildJob(ctx, c, pg, standby) }
+	prepare := func() (control.Restore, error) { return b.buildJob(ctx, c, pg, standby, vacated) }
 	err = pg.Stage(ctx, standby, prepare, func(line []byte) {
 		if json.Unmarshal(line, &result) == nil {
 			report(buildStatus{Progress: result.Progress, Waiting: result.Waiting})
@@ -154,8 +170,9 @@ func (b *Builder) build(
 	return result, err
 }
 
+// buildJob returns the job of a build. vacated is the data directory whose files it takes over, or "".
 func (b *Builder) buildJob(
-	ctx context.Context, c model.Cluster, pg *control.Handle, standby bool,
+	ctx context.Context, c model.Cluster, pg *control.Handle, standby bool, vacated string,
 ) (control.Restore, error) {
 	pending := c.Status.Restore
 	origin := *pending.Origin
@@ -168,6 +185,10 @@ func (b *Builder) buildJob(
 		return job, err
 	}
 
+	if vacated != "" {
+		request.Seed = vacated
+		request.UsesUpSeed = true
+	}
 	if pending.End != 0 && (!standby || !origin.Clone.Salvage) { // the standby of a salvage replays nothing
 		request.EndFile = pg.EndFile()
 	}

@@ -33,6 +33,19 @@ func followsArchive(state *fsm.State, origin *model.Origin) bool {
 type restoreWatch struct {
 	heard map[model.Incarnation]time.Duration // when the host of each build last answered, or was first asked
 	built time.Duration                       // when the builds were first seen ready, or 0
+	// closed is since when no primary has been open, or 0.
+	closed time.Duration
+}
+
+// holdsUpPrimary reports whether a restore that has taken a standby must give it back. Without it the next primary may
+// be unable to open, and the restore needs that primary to let the standby go, or to archive the last commits.
+func (w *restoreWatch) holdsUpPrimary(pending *model.PendingRestore, isVacated, isOpen bool, now time.Duration) bool {
+	if isOpen || pending.Vacated == "" || (isVacated && pending.End == 0) {
+		w.closed = 0
+		return false
+	}
+	w.closed = cmp.Or(w.closed, now)
+	return now-w.closed > tolerance
 }
 
 // buildView is what the Raft leader knows about a build.
@@ -87,6 +100,12 @@ func decideBuilds(views []buildView, growing bool) buildsDecision {
 
 // awaitBuilds stops the cluster once the builds are ready, and the stop would lose no commit that they need.
 func (r *Replacer) awaitBuilds(ctx context.Context, state *fsm.State, c *model.Cluster, w *restoreWatch) error {
+	pending := c.Status.Restore
+	isVacated := state.IsPurged(c.Name, "", pending.Vacated)
+	if w.holdsUpPrimary(pending, isVacated, hasOpenPrimary(r.LiveStatus(c.Name)), r.Clock.Now()) {
+		return r.giveUp(ctx, state, c, "no primary is open, and the cluster may need "+pending.Builds[0].Instance+
+			" for that; repeat the command")
+	}
 	if changed, err := r.vacate(ctx, state, c); changed {
 		return err
 	}
@@ -168,7 +187,7 @@ func (r *Replacer) viewBuilds(
 	return views
 }
 
-// vacate takes the next step in freeing the place of a standby, and reports whether there was one.
+// vacate takes the next step in freeing the files of a standby, and reports whether there was one.
 func (r *Replacer) vacate(ctx context.Context, state *fsm.State, c *model.Cluster) (changed bool, err error) {
 	pending := c.Status.Restore
 	if pending.Vacated == "" || state.IsPurged(c.Name, "", pending.Vacated) {

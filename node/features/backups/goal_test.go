@@ -3,12 +3,16 @@ package backups
 import (
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/health/healthtest"
+	"github.com/pgctl/pgctl/node/server"
+	"github.com/pgctl/pgctl/raftstore/fsm"
+	"github.com/pgctl/pgctl/raftstore/storetest"
 )
 
 // secondOfWAL takes a second to replay with goalTiming, whose data takes ten minutes.
@@ -89,7 +93,9 @@ func TestScheduleKeepsRestoreTime(t *testing.T) {
 		kept                bool
 		least, most, drills int
 	}{
-		"no goal":             {goalDay{load: 0.1, undrilled: true}, false, 0, 0, 0},
+		"no goal, few writes": {goalDay{load: 0.01}, false, 0, 0, 0},
+		"no goal":             {goalDay{load: 0.1}, false, 8, 14, 0},
+		"no goal, no drill":   {goalDay{load: 0.01, undrilled: true}, false, 1, 12, 0},
 		"few writes":          {goalDay{goal: goal, load: 0.01}, true, 0, 0, 0},
 		"many writes":         {goalDay{goal: goal, load: 0.1}, true, 12, 24, 0},
 		"at the limit":        {goalDay{goal: goal, load: 0.6}, true, 100, 144, 0},
@@ -200,4 +206,32 @@ func TestTally(t *testing.T) {
 	counted = tally{}
 	counted.add(walReading{lsn: reading.lsn + 8*segment}, segment, stored)
 	expect("after a failover", from, 16_000, 16_000, 320)
+}
+
+func TestHostTakesOneExtraBackupByDefault(t *testing.T) {
+	s := Scheduler{Store: storetest.New(t)}
+	var turn sync.Mutex
+	var starts sync.WaitGroup
+	for cluster, host := range map[string]string{"a": "db1", "b": "db1", "c": "db1", "d": "db2"} {
+		i := model.Instance{Name: cluster + "-0", Cluster: cluster, Host: host}
+		_, err := server.Commit(t.Context(), s.Store,
+			fsm.PutCluster{Cluster: model.Cluster{Name: cluster, Spec: model.ClusterSpec{Instances: 1}}},
+			fsm.SetInstances{Cluster: cluster, Put: []model.Instance{i}})
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		op := model.Operation{Cluster: cluster, Kind: model.OpBackup, Mode: model.ModeExtra, Instance: i.Name}
+		starts.Go(func() {
+			if err := s.startByDefault(t.Context(), op, &turn); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	starts.Wait()
+
+	state := s.Store.State()
+	if all := state.ActiveOperations(); len(all) != 2 || len(state.ActiveOperationsOf("d")) != 1 {
+		t.Errorf("two hosts have started %+v", all)
+	}
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pgctl/pgctl/api"
@@ -218,7 +219,7 @@ func (h handlers) planReplacement(
 
 // continues reports whether a request repeats the restore that is being built, as it must to declare a host dead.
 func continues(current, requested *model.PendingRestore, useStandby bool) bool {
-	return current != nil && len(current.Builds) > 0 && (current.Vacated != "") == useStandby &&
+	return current != nil && len(current.Builds) > 0 && (current.Vacated != "" || !useStandby) &&
 		sameClone(current.Origin.Clone, requested.Origin.Clone)
 }
 
@@ -249,8 +250,28 @@ func planUndo(state *fsm.State, c *model.Cluster) (api.RestorePlan, error) {
 	if !isRestoring(state, c) {
 		plan.Steps = append(plan.Steps, "keep the current data in "+describeKept(state, c.Name, nil))
 	}
-	plan.Steps = append(plan.Steps, "start the instances from "+model.ReplacedDirs(last.Instances))
+	plan.Steps = append(plan.Steps, describeReturn(last))
 	return plan, nil
+}
+
+// describeReturn says what the instances of g start from. One outside the sync rule may have had no data, as when a
+// restore has rewritten it.
+func describeReturn(g model.Generation) string {
+	var members []model.Instance
+	var others []string
+	for _, i := range g.Instances {
+		if rule := g.Leadership.Rule; i.Incarnation == rule.Primary || rule.HasStandby(i.Incarnation) {
+			members = append(members, i)
+		} else {
+			others = append(others, i.Name)
+		}
+	}
+
+	if len(members) == 0 || len(others) == 0 {
+		return "start the instances from " + model.ReplacedDirs(g.Instances)
+	}
+	return "start the instances from " + model.ReplacedDirs(members) + "; copy " + strings.Join(others, " and ") +
+		" again, unless the data was kept"
 }
 
 // lastSteps describes a restore from the stop of its cluster on.

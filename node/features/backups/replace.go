@@ -70,10 +70,13 @@ func (r *Replacer) advance(
 	case pending.Stopping:
 		return stopInterval, r.replace(ctx, state, &c, w)
 	case pending.Building:
-		return askInterval, r.awaitBuilds(ctx, state, &c, w)
+		return pace(waited), r.awaitBuilds(ctx, state, &c, w)
 	}
-	return askInterval, r.begin(ctx, state, &c, waited)
+	return pace(waited), r.begin(ctx, state, &c, waited)
 }
+
+// pace returns when to look at a restore again, so that the looks add little to its time.
+func pace(waited time.Duration) time.Duration { return min(max(waited/100, stopInterval), askInterval) }
 
 // begin starts the builds or, without any, stops the cluster, once the restore is known to be possible.
 func (r *Replacer) begin(ctx context.Context, state *fsm.State, c *model.Cluster, waited time.Duration) error {
@@ -170,7 +173,7 @@ func (r *Replacer) giveUp(ctx context.Context, state *fsm.State, c *model.Cluste
 func (r *Replacer) fail(ctx context.Context, op model.Operation, c *model.Cluster, cause error) error {
 	outcome := "nothing was changed"
 	if pending := c.Status.Restore; pending.Building && pending.Vacated != "" {
-		outcome = "the primary was not changed, and the standby gets its place back"
+		outcome = "the cluster keeps its data, and the standby gets its place back"
 	} else if pending.Stopping {
 		outcome = "the cluster starts again with the data that it had"
 	}

@@ -30,6 +30,8 @@ type roomQuestion struct {
 type room struct {
 	Need      int64 `json:"need"`
 	Available int64 `json:"available"`
+	// CopiesAll is true without reflinks, so that a second copy is written in full.
+	CopiesAll bool `json:"copiesAll,omitempty"`
 }
 
 func (a *Agent) serveRoom(_ context.Context, _ string, q roomQuestion) (r room, err error) {
@@ -37,6 +39,7 @@ func (a *Agent) serveRoom(_ context.Context, _ string, q roomQuestion) (r room, 
 	if err != nil {
 		return r, err
 	}
+	r.CopiesAll = !pg.Files().CanReflink(pg.PGData())
 	r.Need, r.Available, err = pg.RoomForCopy(q.Size)
 	return r, err
 }
@@ -47,6 +50,9 @@ type place struct {
 	room
 	answered bool   // its host has measured the room
 	hold     string // why its data must not be given up, or empty
+	// acknowledges is true for a standby that is in the sync rule, and streams.
+	acknowledges bool
+	dataCenter   string
 }
 
 func (p place) hasRoom() bool { return p.answered && p.Need <= p.Available }
@@ -74,7 +80,7 @@ type restoreSite struct {
 // layout is the decision on a restoreSite.
 type layout struct {
 	builds  []model.Build  // without incarnations; see model.PendingRestore
-	vacated model.Instance // the standby whose data is deleted first, if any
+	vacated model.Instance // the standby whose files the first build takes over, if any
 }
 
 // measureSite asks the hosts of a cluster for their room.
@@ -92,10 +98,18 @@ func (h handlers) measureSite(
 		s.currentSize = all[len(all)-1].Size
 	}
 
+	leadership, _ := state.Leadership(c.Name)
 	instances := slices.Collect(state.Instances(c.Name))
 	for _, i := range instances {
 		if i.Desired != model.DesiredRemoved {
-			s.places = append(s.places, place{Instance: i, hold: i.HoldReason(instances)})
+			host, _ := state.Host(i.Host)
+			streams := func(l api.LiveStatus) bool { return l.Incarnation == i.Incarnation && l.Current().Streaming }
+			s.places = append(s.places, place{
+				Instance:     i,
+				hold:         i.HoldReason(instances),
+				acknowledges: leadership.Rule.HasStandby(i.Incarnation) && !i.Reinit && slices.ContainsFunc(live, streams),
+				dataCenter:   host.DataCenter,
+			})
 		}
 	}
 	slices.SortStableFunc(s.places, func(a, b place) int { return cmp.Compare(s.rank(a), s.rank(b)) })
@@ -137,6 +151,10 @@ func (s restoreSite) rank(p place) int {
 
 // layOut returns CodeRefused if the restore is bound to fail for lack of room, or to leave the cluster closed.
 func (s restoreSite) layOut(useStandby bool) (l layout, err error) {
+	if rewriting, ok := s.rewriteByDefault(); ok && !useStandby {
+		return rewriting, nil
+	}
+
 	for _, p := range s.places {
 		if p.hasRoom() {
 			l.builds = append(l.builds, model.Build{Instance: p.Name, Host: p.Host})
@@ -159,6 +177,48 @@ func (s restoreSite) layOut(useStandby bool) (l layout, err error) {
 	return l, nil
 }
 
+// leastRewritten is the size in bytes below which a copy takes no longer than a standby needs to leave its cluster.
+const leastRewritten = 512 << 20
+
+// rewriteByDefault returns a layout that rewrites the directory of a standby, if that saves writes and weakens no
+// commit. So other synchronous standbys must remain, and as many others are built beside their data as the restored
+// cluster needs for its first commit.
+func (s restoreSite) rewriteByDefault() (l layout, ok bool) {
+	spec := &s.cluster.Spec
+	// The restore that keeps all commits cannot end without an open primary. So a failover meanwhile must find a
+	// successor, and the standbys for that.
+	remaining := max(spec.Acks(), 1)
+	if s.keepsAll {
+		remaining++
+	}
+	acknowledging := 0
+	for _, p := range s.places {
+		if p.acknowledges {
+			acknowledging++
+		}
+	}
+	if s.size < leastRewritten || acknowledging <= remaining || s.whyNoStandbyCanGo() != "" {
+		return l, false
+	}
+
+	at := slices.IndexFunc(s.places, func(p place) bool {
+		return s.canVacate(p) && p.hold == "" && p.CopiesAll && p.acknowledges && spec.Tags[p.Name].PromotableAndSync() &&
+			cmp.Or(spec.Placement.PrimaryDataCenter, p.dataCenter) == p.dataCenter
+	})
+	if at < 0 {
+		return l, false
+	}
+
+	l.vacated = s.places[at].Instance
+	l.builds = []model.Build{{Instance: l.vacated.Name, Host: l.vacated.Host}}
+	for n, p := range slices.Backward(s.places) { // the primary's host comes last, since it has the load
+		if n != at && p.hasRoom() && !spec.Tags[p.Name].AsyncOnly() && lacksStandbys(spec, l.builds) {
+			l.builds = append(l.builds, model.Build{Instance: p.Name, Host: p.Host})
+		}
+	}
+	return l, !lacksStandbys(spec, l.builds)
+}
+
 // stopsFirst reports whether the restore had better follow the stop. Without a target it needs all WAL, and the last of
 // a primary that is not open is archived only then.
 func (s restoreSite) stopsFirst() bool {
@@ -175,25 +235,39 @@ func (s restoreSite) noRoomError() error {
 
 	hint := fmt.Sprintf("free up space, or restore on other hosts with pgctl clone %s NEW-CLUSTER", s.cluster.Name)
 	if standby, err := s.standbyToVacate(); err == nil {
-		hint = "add --use-standby to delete the data of " + standby.Name + " and restore in its place; or " + hint
+		hint = "add --use-standby to rewrite the data of " + standby.Name + " instead; or " + hint
 	}
 	return model.Errorf(model.CodeRefused, "not enough disk space to restore %s beside its current data: %s",
 		s.cluster.Name, strings.Join(rooms, "; ")).WithHint("nothing was changed; %s", hint)
 }
 
-// standbyToVacate returns a standby whose data the cluster can do without, and whose place is large enough.
-func (s restoreSite) standbyToVacate() (model.Instance, error) {
-	reason := "no standby is on a reachable host that would then have room"
+// whyNoStandbyCanGo returns why the data of any standby may still be needed, or "".
+func (s restoreSite) whyNoStandbyCanGo() string {
 	switch {
 	case !s.serving:
-		reason = "the primary is not running, so a standby may have the only copy"
+		return "the primary is not running, so a standby may have the only copy"
 	case len(s.cluster.Status.Data.Unarchived) > 0:
-		reason = "a former primary has WAL that is not archived yet"
+		return "a former primary has WAL that is not archived yet"
+	}
+	return ""
+}
+
+// canVacate reports whether p is a standby whose place is large enough.
+func (s restoreSite) canVacate(p place) bool {
+	return p.Name != s.primary.Name && p.answered && p.Available+s.currentSize >= max(p.Need, s.size)
+}
+
+// standbyToVacate returns a standby whose data the cluster can do without, and whose place is large enough.
+func (s restoreSite) standbyToVacate() (model.Instance, error) {
+	reason := s.whyNoStandbyCanGo()
+	switch {
+	case reason != "":
 	case s.cluster.Spec.Durability.Strict:
 		reason = "the synchronous mode is strict, so the cluster could not commit without it"
 	default:
+		reason = "no standby is on a reachable host that would then have room"
 		for _, p := range s.places {
-			if p.Name == s.primary.Name || !p.answered || p.Available+s.currentSize < max(p.Need, s.size) {
+			if !s.canVacate(p) {
 				continue
 			}
 			if p.hold == "" {
@@ -225,7 +299,8 @@ func (s restoreSite) firstSteps(l layout) []string {
 	}
 
 	if l.vacated.Name != "" {
-		steps = append(steps, fmt.Sprintf("delete the data of standby %s on %s, once no commit depends on it",
+		steps = append(steps, fmt.Sprintf("rewrite the data of standby %s on %s, once no commit depends on it; "+
+			"it becomes the primary, or is copied again if the restore fails",
 			l.vacated.Name, l.vacated.Host))
 	}
 	var hosts []string

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/pgctl/pgctl/api"
@@ -40,8 +41,9 @@ type Scheduler struct {
 
 // Controller returns the leader controller, which has a key for each cluster with a repository or with backup work.
 func (s Scheduler) Controller() service.Controller {
+	var extras sync.Mutex
 	return service.Controller{
-		Name: "backup-schedule", New: s.newStep,
+		Name: "backup-schedule", New: func(key service.Key) service.Step { return s.newStep(key, &extras) },
 		Topics: []fsm.Topic{
 			fsm.ClustersTopic, fsm.BackupsTopic, fsm.OperationsTopic, fsm.SettingsTopic,
 		},
@@ -75,7 +77,7 @@ func (s Scheduler) Controller() service.Controller {
 	}
 }
 
-func (s Scheduler) newStep(key service.Key) service.Step {
+func (s Scheduler) newStep(key service.Key, extras *sync.Mutex) service.Step {
 	started := time.Now()
 	return func(ctx context.Context) (time.Duration, error) {
 		state := s.Store.State()
@@ -121,6 +123,8 @@ func (s Scheduler) newStep(key service.Key) service.Step {
 
 		switch stored, _ := state.Operation(op.ID); {
 		case op.Kind == "":
+		case op.ID == 0 && op.Mode == model.ModeExtra && c.Spec.Backup.MaxRestoreTime == 0:
+			err = s.startByDefault(ctx, op, extras)
 		case op.ID == 0:
 			_, err = operations.Start(ctx, s.Store, op)
 		case stored.Instance != "" && (op.Instance == "" || op.Phase == model.OpFailed):
@@ -184,8 +188,8 @@ func (v view) decide() (op model.Operation, again time.Duration) {
 	return model.Operation{}, pollInterval
 }
 
-// decideStart returns the operation that is due in the first repository which has one. Work for maxRestoreTime comes
-// last, so that it starves no schedule.
+// decideStart returns the operation that is due in the first repository which has one. Work for the time of a restore
+// comes last, so that it starves no schedule.
 func (v view) decideStart() (op model.Operation, again time.Duration) {
 	again = maxScheduleDelay
 	for _, r := range v.cluster.Repositories() {
@@ -197,11 +201,14 @@ func (v view) decideStart() (op model.Operation, again time.Duration) {
 	}
 
 	first := v.cluster.Repository(model.FirstRepository)
-	if first.Spec.MaxRestoreTime == 0 || !first.Spec.Enabled() || !isRunning(v.cluster) {
+	if !first.Spec.Enabled() || !isRunning(v.cluster) {
 		return op, again
 	}
 	if kind := v.dueForGoal(first); kind != "" {
 		op = v.start(first, kind, kind == model.OpBackup)
+	}
+	if first.Spec.MaxRestoreTime == 0 {
+		return op, min(again, defaultGoalInterval)
 	}
 	return op, min(again, goalInterval)
 }

@@ -21,7 +21,6 @@ import (
 	"github.com/pgctl/pgctl/postgres/archive"
 	"github.com/pgctl/pgctl/postgres/wal"
 	"github.com/pgctl/pgctl/system/process"
-	"github.com/pgctl/pgctl/system/reserve"
 )
 
 const (
@@ -106,8 +105,8 @@ func Get(ctx context.Context, store archive.Store, name, path string, allowGap b
 }
 
 // GetForRestore is like Get for a restore job, which follows the given timeline and runs in its data directory. It
-// fetches ahead. The WAL ends with the segment named last, so the absence of an earlier one aborts recovery. That, like
-// any failure other than ErrEndOfWAL, is a CodeUnavailable error.
+// serves what the job's spool lacks. The WAL ends with the segment named last, so the absence of an earlier one aborts
+// recovery. That, like any failure other than ErrEndOfWAL, is a CodeUnavailable error.
 func GetForRestore(ctx context.Context, store archive.Store, timeline model.Timeline, last, name, path string) error {
 	wanted := wal.ParseName(name)
 	final := wal.ParseName(last)
@@ -126,9 +125,7 @@ func GetForRestore(ctx context.Context, store archive.Store, timeline model.Time
 			return fmt.Errorf("cannot read the archive: %v", err) // not %w: a missing archive is not the end of WAL
 		}
 
-		budget, _ := reserve.JobBudget(restore.SpoolDir) // the fetch reports a missing directory
-		ahead := archive.Prefetcher{Store: store, Wanted: name, Spool: restore.SpoolDir, Room: budget.Prefetch()}
-		err = restoreFile(ahead, history, name, path)
+		err = restoreFile(store, history, name, path)
 		if err != nil || !isSegment {
 			return err
 		}
@@ -221,7 +218,7 @@ func GetForStandbyCluster(ctx context.Context, accessFile, dir, name, path, erro
 		if err == nil {
 			history, err = archive.LatestHistory(store)
 		}
-		if err := errors.Join(err, os.MkdirAll(restore.SpoolDir, 0o700)); err != nil {
+		if err := errors.Join(err, os.MkdirAll(restore.NotesDir, 0o700)); err != nil {
 			return fmt.Errorf("cannot read the archive: %v", err) // not %w: a missing archive is not the end of WAL
 		}
 

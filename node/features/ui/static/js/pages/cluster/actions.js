@@ -350,7 +350,7 @@ function restore(detail, values, set) {
         option(false, "As a new cluster", `${name} keeps running`),
         option(true, "In place", `${name} keeps running until the new data replaces its own`)),
       values.inPlace &&
-        toggle("Delete the data of a standby to make room", Boolean(values.useStandby), set("useStandby")),
+        toggle("Rewrite a standby, and open without standbys", Boolean(values.useStandby), set("useStandby")),
       values.inPlace &&
         toggle("Salvage: accept a backup with lost or damaged data", Boolean(values.salvage), set("salvage")),
     ],
