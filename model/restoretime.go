@@ -40,7 +40,7 @@ type WALTally struct {
 // own hosts and repository, so that only their proportions remain.
 const (
 	usualFixed    = 1.0
-	usualDataByte = 2e-9
+	usualDataByte = 3e-9
 	// handover is what no drill includes: archiving the last WAL, and starting the restored data as a cluster.
 	handover = 1.0
 )
@@ -52,7 +52,7 @@ func (a WALAmount) usualVerify() float64 {
 
 // usualReplay returns the usual seconds for applying a.
 func (a WALAmount) usualReplay() float64 {
-	return 1e-9*float64(a.Span) + 2e-9*float64(a.Bytes) + 0.5e-6*float64(a.Records)
+	return 1e-9*float64(a.Span) + 4e-9*float64(a.Bytes) + 0.9e-6*float64(a.Records)
 }
 
 const (

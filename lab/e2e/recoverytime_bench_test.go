@@ -48,6 +48,7 @@ func measureDay(b *testing.B, kind dataKind, megabytes int) {
 	r.report("drill/empty", r.timed("drill", func() { r.run("backup", "verify", "bench") }), empty)
 	r.report("undo/empty", r.timeUndo(), empty)
 
+	r.rounds = 1 // the rest takes minutes
 	nightly := readBackups(b, "bench").Backups[0]
 	extrasCPU := watchBackupCPU()
 	increments := 0
@@ -97,6 +98,7 @@ func measureInPlace(b *testing.B, kind dataKind, megabytes int) {
 	r.sql(b, "checkpoint")
 	r.settle(b)
 
+	r.rounds = 1 // as for pgctl, which must revert in between
 	peer := r.peer.timeDelta(lsn)
 	restore := func(flags ...string) float64 { return r.timeInPlace(append(flags, "--to-lsn", lsn)) }
 	r.report("in-place", restore(), peer)
@@ -188,13 +190,14 @@ type race struct {
 	b      *testing.B
 	peer   *racePeer // nil unless pgBackRest takes part
 	copies int
+	rounds int // of each measurement, unless ROUNDS is set
 }
 
 // newRace creates the cluster without backups, so that its load need not be archived.
 func newRace(b *testing.B) *race {
 	b.ReportMetric(0, "ns/op")
 
-	r := &race{b: b, backupTool: backupTool{name: "bench", repository: "none"}}
+	r := &race{b: b, rounds: benchRounds, backupTool: backupTool{name: "bench", repository: "none"}}
 	r.apply(1)
 	r.pgdata, r.conninfo = locateFirstInstance(b, "bench")
 	b.Cleanup(func() { r.purge("bench") })
@@ -292,7 +295,7 @@ func (r *race) report(name string, own, other float64) { r.b.ReportMetric(own/ot
 
 // timeClone returns the median of some rounds. more has further fields of spec.clone.
 func (r *race) timeClone(lsn, more string) float64 {
-	return medianOf(r.b, func() float64 {
+	return r.medianOf(func() float64 {
 		r.copies++
 		name := fmt.Sprint("copy", r.copies)
 		defer r.purge(name)
@@ -337,9 +340,9 @@ func (r *race) timeInPlace(flags []string) float64 {
 	return seconds
 }
 
-func medianOf(b *testing.B, measure func() float64) float64 {
+func (r *race) medianOf(measure func() float64) float64 {
 	var all []float64
-	for range roundsOr(b, benchRounds) {
+	for range roundsOr(r.b, r.rounds) {
 		all = append(all, measure())
 	}
 	slices.Sort(all)

@@ -101,13 +101,13 @@ func (p *racePeer) timeDelta(lsn string) float64 {
 // fastest tries the numbers of processes in its first call, and keeps the best.
 func (p *racePeer) fastest(measure func(processes string) float64) float64 {
 	if p.processes != "" {
-		return medianOf(p.b, func() float64 { return measure(p.processes) })
+		return p.medianOf(func() float64 { return measure(p.processes) })
 	}
 
 	options := []string{"--process-max=2", "--process-max=4"}
 	var times []float64
 	for _, option := range options {
-		times = append(times, medianOf(p.b, func() float64 { return measure(option) }))
+		times = append(times, p.medianOf(func() float64 { return measure(option) }))
 	}
 	p.processes = options[slices.Index(times, slices.Min(times))]
 	return slices.Min(times)
