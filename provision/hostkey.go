@@ -1,6 +1,7 @@
 package provision
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -15,36 +16,77 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
-// checkKnownHosts checks key against the system's and the user's known_hosts files.
-func (h hop) checkKnownHosts(remote net.Addr, key ssh.PublicKey) error {
-	var files []string
-	for _, f := range append([]string{"/etc/ssh/ssh_known_hosts"}, h.knownHosts...) {
-		f = expandHome(f)
-		if exists(f) {
-			files = append(files, f)
-		}
+// knownAs returns the address under which a new key of h is recorded.
+func (h hop) knownAs() string {
+	if h.keyAlias != "" {
+		return net.JoinHostPort(h.keyAlias, "22")
 	}
+	return h.address
+}
 
+// withoutPort returns the address that known_hosts writes without a port. As in OpenSSH, its lines also vouch for
+// the host on another port.
+func (h hop) withoutPort() string { return net.JoinHostPort(cmp.Or(h.keyAlias, h.name()), "22") }
+
+// lookUp checks key against the lines for address in the system's and the user's known_hosts files.
+func (h hop) lookUp(address string, key ssh.PublicKey) error {
+	files := slices.DeleteFunc(slices.Concat(h.systemKnownHosts, h.knownHosts), func(f string) bool { return !exists(f) })
 	check, err := knownhosts.New(files...)
 	if err != nil {
 		return model.Errorf(model.CodeInvalid, "cannot read known_hosts: %w", err)
 	}
-	return check(h.address, remote, key)
+	return check(address, &net.TCPAddr{}, key)
+}
+
+// checkKnownHosts returns nil if key is known for h, or is a valid certificate of a known authority. Any other
+// certificate counts as the plain key in it. For a key that is not known, the error is a *knownhosts.KeyError that
+// lists the host's own keys.
+func (h hop) checkKnownHosts(key ssh.PublicKey) error {
+	if certificate, ok := key.(*ssh.Certificate); ok {
+		if h.lookUp(h.knownAs(), key) == nil || h.lookUp(h.withoutPort(), key) == nil {
+			return nil
+		}
+		key = certificate.Key
+	}
+
+	err := h.lookUp(h.knownAs(), key)
+	keyErr, ok := errors.AsType[*knownhosts.KeyError](err)
+	if !ok {
+		return err
+	}
+	keyErr.Want = slices.DeleteFunc(keyErr.Want, isAuthority)
+	if len(keyErr.Want) == 0 && h.lookUp(h.withoutPort(), key) == nil {
+		return nil
+	}
+	return keyErr
+}
+
+// isAuthority reports whether known comes from a line with @cert-authority. x/crypto 0.62 lists such keys among the
+// host's own, and keeps the marker to itself.
+func isAuthority(known knownhosts.KnownKey) bool {
+	text, err := os.ReadFile(known.Filename)
+	lines := strings.Split(string(text), "\n")
+	return err == nil && known.Line <= len(lines) &&
+		strings.HasPrefix(strings.TrimSpace(lines[known.Line-1]), "@cert-authority")
 }
 
 // verifyHostKey rejects a changed host key. An unknown key is accepted and recorded only if it is listed in
-// Fingerprints or the user confirms it. So is the key that the host had at its former address, even if another host's
-// is known for the new one.
-func (d *Dialer) verifyHostKey(h hop, remote net.Addr, key ssh.PublicKey) error {
+// Fingerprints, the SSH configuration accepts new keys, or the user confirms it. So is the key that the host had at
+// its former address, even if another host's is known for the new one.
+func (d *Dialer) verifyHostKey(h hop, key ssh.PublicKey) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	err := h.checkKnownHosts(remote, key)
+	err := h.checkKnownHosts(key)
 	keyErr, ok := errors.AsType[*knownhosts.KeyError](err)
 	if !ok { // known, revoked or unreadable
 		return err
 	}
-	if h.former != nil && h.former.checkKnownHosts(remote, key) == nil {
+	moved := h.former != nil && h.former.checkKnownHosts(key) == nil
+	if certificate, ok := key.(*ssh.Certificate); ok {
+		key = certificate.Key
+	}
+	if moved || (h.acceptNew && len(keyErr.Want) == 0) {
 		return h.addKnownHost(key)
 	}
 
@@ -72,7 +114,7 @@ func (h hop) addKnownHost(key ssh.PublicKey) error {
 	if len(h.knownHosts) == 0 {
 		return nil
 	}
-	path := expandHome(h.knownHosts[0])
+	path := h.knownHosts[0]
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
@@ -81,7 +123,7 @@ func (h hop) addKnownHost(key ssh.PublicKey) error {
 	if err != nil {
 		return err
 	}
-	_, err = fmt.Fprintln(file, knownhosts.Line([]string{knownhosts.Normalize(h.address)}, key))
+	_, err = fmt.Fprintln(file, knownhosts.Line([]string{knownhosts.Normalize(h.knownAs())}, key))
 	return errors.Join(err, file.Close())
 }
 
@@ -92,9 +134,20 @@ func (noKey) Type() string                        { return "none" }
 func (noKey) Marshal() []byte                     { return nil }
 func (noKey) Verify([]byte, *ssh.Signature) error { return errors.New("no key") }
 
-// hostKeyAlgorithms returns the algorithms of the host's known keys, so that it does not present a key of
-// another type. For an unknown host it uses OpenSSH's order, so that pgctl and ssh display the same
-// fingerprint.
+// Host key algorithms in OpenSSH's order, so that pgctl and ssh display the same fingerprint.
+var (
+	certificateAlgorithms = []string{
+		ssh.CertAlgoED25519v01, ssh.CertAlgoECDSA256v01, ssh.CertAlgoECDSA384v01, ssh.CertAlgoECDSA521v01,
+		ssh.CertAlgoRSASHA512v01, ssh.CertAlgoRSASHA256v01,
+	}
+	plainAlgorithms = []string{
+		ssh.KeyAlgoED25519, ssh.KeyAlgoECDSA256, ssh.KeyAlgoECDSA384, ssh.KeyAlgoECDSA521,
+		ssh.KeyAlgoRSASHA512, ssh.KeyAlgoRSASHA256,
+	}
+)
+
+// hostKeyAlgorithms prefers what known_hosts can vouch for, so that the host does not present a key of another type:
+// a certificate if an authority is known, then the types of the host's known keys.
 func (d *Dialer) hostKeyAlgorithms(h hop) []string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -103,28 +156,28 @@ func (d *Dialer) hostKeyAlgorithms(h hop) []string {
 	if h.former != nil {
 		known = append(h.former.knownKeys(), known...)
 	}
-	if len(known) == 0 {
-		return []string{
-			ssh.KeyAlgoED25519, ssh.KeyAlgoECDSA256, ssh.KeyAlgoECDSA384, ssh.KeyAlgoECDSA521,
-			ssh.KeyAlgoRSASHA512, ssh.KeyAlgoRSASHA256,
-		}
-	}
 
-	var all []string
+	var certificates, own []string
 	for _, want := range known {
-		kind := want.Key.Type()
-		if kind == ssh.KeyAlgoRSA {
-			all = append(all, ssh.KeyAlgoRSASHA512, ssh.KeyAlgoRSASHA256)
+		switch kind := want.Key.Type(); {
+		case isAuthority(want):
+			certificates = certificateAlgorithms
+		case kind == ssh.KeyAlgoRSA:
+			own = append(own, ssh.KeyAlgoRSASHA512, ssh.KeyAlgoRSASHA256, kind)
+		default:
+			own = append(own, kind)
 		}
-		all = append(all, kind)
 	}
-	return all
+	return slices.Concat(certificates, own, plainAlgorithms)
 }
 
+// knownKeys returns the keys and authorities that are known for h.
 func (h hop) knownKeys() []knownhosts.KnownKey {
-	keyErr, ok := errors.AsType[*knownhosts.KeyError](h.checkKnownHosts(&net.TCPAddr{}, noKey{}))
-	if !ok {
-		return nil
+	var known []knownhosts.KnownKey
+	for _, address := range slices.Compact([]string{h.knownAs(), h.withoutPort()}) {
+		if keyErr, ok := errors.AsType[*knownhosts.KeyError](h.lookUp(address, noKey{})); ok {
+			known = append(known, keyErr.Want...)
+		}
 	}
-	return keyErr.Want
+	return known
 }

@@ -4,11 +4,14 @@ package provision
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"net"
+	"os"
+	"os/exec"
 	"strings"
 	"time"
 
@@ -64,12 +67,12 @@ func (d *Dialer) Dial(ctx context.Context, r Route) (*Remote, error) {
 // DialMoved is like Dial for a host that was last reached by the route former, which may be the zero value. It also
 // accepts the host key that is known for that route, and records it for r.
 func (d *Dialer) DialMoved(ctx context.Context, r, former Route) (*Remote, error) {
-	path, err := d.resolve(r, 0)
+	path, err := d.resolve(ctx, r, 0)
 	if err != nil {
 		return nil, err
 	}
 	if former.Address != "" && former != r {
-		if before, err := d.resolve(former, 0); err == nil { // otherwise the host is just unknown
+		if before, err := d.resolve(ctx, former, 0); err == nil { // otherwise the host is just unknown
 			path[len(path)-1].former = &before[len(before)-1]
 		}
 	}
@@ -78,7 +81,7 @@ func (d *Dialer) DialMoved(ctx context.Context, r, former Route) (*Remote, error
 
 // DialKnown is like Dial, but refuses an unknown host key without asking.
 func (d *Dialer) DialKnown(ctx context.Context, r Route) (*Remote, error) {
-	path, err := d.resolve(r, 0)
+	path, err := d.resolve(ctx, r, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -113,13 +116,7 @@ func (d *Dialer) dialPath(ctx context.Context, path []hop) (*Remote, error) {
 
 // dialHop connects and authenticates to h, tunneling through from unless it is nil.
 func (d *Dialer) dialHop(ctx context.Context, from *ssh.Client, h hop) (*ssh.Client, error) {
-	dialCtx, cancel := context.WithTimeout(ctx, dialTimeout)
-	defer cancel()
-	dial := (&net.Dialer{}).DialContext
-	if from != nil {
-		dial = from.DialContext
-	}
-	conn, err := dial(dialCtx, "tcp", h.address)
+	conn, err := connect(ctx, from, h)
 	if err != nil {
 		return nil, model.Errorf(model.CodeUnavailable, "cannot connect to %s over SSH: %w", h.address, err).
 			WithHint("check the address, that sshd is running, and any firewall in between")
@@ -131,8 +128,8 @@ func (d *Dialer) dialHop(ctx context.Context, from *ssh.Client, h hop) (*ssh.Cli
 		User:              h.user,
 		Auth:              d.authMethods(h),
 		HostKeyAlgorithms: d.hostKeyAlgorithms(h),
-		HostKeyCallback: func(_ string, remote net.Addr, key ssh.PublicKey) error {
-			return d.verifyHostKey(h, remote, key)
+		HostKeyCallback: func(_ string, _ net.Addr, key ssh.PublicKey) error {
+			return d.verifyHostKey(h, key)
 		},
 	}
 	c, channels, requests, err := ssh.NewClientConn(conn, h.address, config)
@@ -150,6 +147,47 @@ func (d *Dialer) dialHop(ctx context.Context, from *ssh.Client, h hop) (*ssh.Cli
 		err = model.Errorf(model.CodeUnavailable, "SSH handshake with %s failed: %w", h.address, err)
 	}
 	return nil, errors.Join(err, closeIfOpen(conn))
+}
+
+// connect opens the byte stream to h: through from unless it is nil, through h's ProxyCommand, or over TCP.
+func connect(ctx context.Context, from *ssh.Client, h hop) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	switch {
+	case from != nil:
+		return from.DialContext(ctx, "tcp", h.address)
+	case h.command != "":
+		return startProxyCommand(context.WithoutCancel(ctx), h.command)
+	default:
+		return (&net.Dialer{}).DialContext(ctx, "tcp", h.address)
+	}
+}
+
+// startProxyCommand returns a connection to the standard input and output of a shell command. The command and the
+// connection end together. The command's messages go to the user, as they do under ssh.
+func startProxyCommand(ctx context.Context, line string) (net.Conn, error) {
+	near, far := net.Pipe()
+	command := exec.CommandContext(ctx, cmp.Or(os.Getenv("SHELL"), "/bin/sh"), "-c", "exec "+line)
+	command.Stdout = far
+	command.Stderr = os.Stderr
+	stdin, err := command.StdinPipe()
+	if err != nil {
+		return nil, err
+	}
+	if err := command.Start(); err != nil {
+		return nil, err
+	}
+
+	go func() {
+		_, _ = io.Copy(stdin, far)
+		_ = stdin.Close()
+		_ = command.Process.Kill()
+	}()
+	go func() {
+		_ = command.Wait() // the SSH client reports the lost connection
+		_ = far.Close()
+	}()
+	return near, nil
 }
 
 // closeIfOpen closes conn, ignoring net.ErrClosed.

@@ -179,7 +179,6 @@ func TestJump(t *testing.T) {
 	}
 }
 
-// An upload is atomic and is skipped if the binary is cached.
 func TestJumpLoop(t *testing.T) {
 	config := filepath.Join(t.TempDir(), "config")
 	if err := os.WriteFile(config, []byte("Host *\n  ProxyJump 127.0.0.2\n"), 0o600); err != nil {
@@ -187,11 +186,12 @@ func TestJumpLoop(t *testing.T) {
 	}
 
 	err := echo(t, &provision.Dialer{ConfigFile: config}, provision.Route{Address: "127.0.0.1"})
-	if model.CodeOf(err) != model.CodeInvalid || !strings.Contains(err.Error(), "form a loop") {
+	if model.CodeOf(err) != model.CodeInvalid || !strings.Contains(err.Error(), "loop") {
 		t.Errorf("got %v, want an error about the loop", err)
 	}
 }
 
+// An upload is atomic and is skipped if the binary is cached.
 func TestUpload(t *testing.T) {
 	dir, key := newSSHDir(t, "")
 	s := startSSHD(t, dir, key)

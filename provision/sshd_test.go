@@ -64,8 +64,9 @@ func signer(t *testing.T, private ed25519.PrivateKey) ssh.Signer {
 	return s
 }
 
-// startSSHD starts a server that accepts one key, or the password.
-func startSSHD(t *testing.T, dir string, let ssh.PublicKey) *sshd {
+// startSSHD starts a server that accepts one key, or the password. It also has the certificates of its own key that
+// certifiers issue.
+func startSSHD(t *testing.T, dir string, let ssh.PublicKey, certifiers ...func(ssh.PublicKey) *ssh.Certificate) *sshd {
 	t.Helper()
 	_, private, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
@@ -79,7 +80,30 @@ func startSSHD(t *testing.T, dir string, let ssh.PublicKey) *sshd {
 	s.route = provision.Route{
 		Address: "127.0.0.1", User: "root", Port: listener.Addr().(*net.TCPAddr).Port, Key: filepath.Join(dir, "key"),
 	}
-	config := &ssh.ServerConfig{
+	config := admitting(let)
+	config.AddHostKey(s.key)
+	for _, certify := range certifiers {
+		certified, err := ssh.NewCertSigner(certify(s.key.PublicKey()), s.key)
+		if err != nil {
+			t.Fatal(err)
+		}
+		config.AddHostKey(certified)
+	}
+	s.used.Go(func() {
+		for {
+			conn, err := listener.Accept()
+			if err != nil {
+				return
+			}
+			s.used.Go(func() { s.handleConn(conn, config) })
+		}
+	})
+	t.Cleanup(func() { _ = listener.Close(); s.used.Wait() })
+	return s
+}
+
+func admitting(let ssh.PublicKey) *ssh.ServerConfig {
+	return &ssh.ServerConfig{
 		PublicKeyCallback: func(_ ssh.ConnMetadata, key ssh.PublicKey) (*ssh.Permissions, error) {
 			if string(key.Marshal()) != string(let.Marshal()) {
 				return nil, errors.New("unauthorized key")
@@ -93,18 +117,6 @@ func startSSHD(t *testing.T, dir string, let ssh.PublicKey) *sshd {
 			return nil, nil
 		},
 	}
-	config.AddHostKey(s.key)
-	s.used.Go(func() {
-		for {
-			conn, err := listener.Accept()
-			if err != nil {
-				return
-			}
-			s.used.Go(func() { s.handleConn(conn, config) })
-		}
-	})
-	t.Cleanup(func() { _ = listener.Close(); s.used.Wait() })
-	return s
 }
 
 func (s *sshd) handleConn(conn net.Conn, config *ssh.ServerConfig) {
