@@ -14,11 +14,12 @@ import (
 	"net/url"
 	"strings"
 
+	"github.com/pgctl/pgctl/api/login"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/settings"
 )
 
-// Keys of the secret that Config.IntrospectionSecret names.
+// Keys of the secrets that Config.IntrospectionSecret and Config.ClientSecret name.
 const (
 	ClientIDKey     = "client_id"
 	ClientSecretKey = "client_secret"
@@ -41,6 +42,15 @@ var (
 	clientIDKey = settings.Key[string]{
 		Name: "oidc.client_id",
 		Doc:  "Client that people log in with. Without oidc.audience, tokens must be issued for it",
+	}
+	clientSecretKey = settings.Key[string]{
+		Name: "oidc.client_secret_name",
+		Doc:  "Secret with the client_secret of oidc.client_id, if the provider demands one",
+	}
+	flowKey = settings.Key[string]{
+		Name: "oidc.flow", Default: string(login.DeviceFlow),
+		Check: func(text string) error { return login.Flow(text).Check() },
+		Doc:   "How people log in: device, with a code to confirm, or code, with a redirect of the browser",
 	}
 	audienceKey = settings.Key[string]{
 		Name: "oidc.audience",
@@ -82,7 +92,7 @@ var (
 func Settings() []settings.Declaration {
 	return []settings.Declaration{
 		tokenInfoKey, issuerKey, clientIDKey, audienceKey, usernameClaimKey, requiredClaimsKey, introspectionKey, caKey,
-		resourceKey, scopesKey,
+		resourceKey, scopesKey, clientSecretKey, flowKey,
 	}
 }
 
@@ -101,14 +111,16 @@ type Config struct {
 	TokenInfo string // "URLPREFIX CLAIM [CLAIM=VALUE...]", the arguments of Zalando's pam_oauth2
 
 	Issuer              string // URL for OpenID Connect discovery
-	ClientID            string // the public client with which people log in
+	ClientID            string // the client with which people log in
 	Audience            string // what a token's aud must contain; by default ClientID
 	UsernameClaim       string // by default "sub"
 	RequiredClaims      map[string]string
 	IntrospectionSecret string // name of a secret of the installation
 
-	Scopes   []string // requested when a person logs in
-	Resource string   // likewise; see RFC 8707
+	Flow         login.Flow // what clients use unless the person chooses
+	ClientSecret string     // name of a secret of the installation; empty for a public client
+	Scopes       []string   // requested when a person logs in
+	Resource     string     // likewise; see RFC 8707
 
 	CA string // PEM certificates that replace the system's roots
 }
@@ -124,6 +136,8 @@ func ConfigFrom(lookup settings.Lookup) Config {
 		RequiredClaims:      requiredClaimsKey.Get(lookup),
 		IntrospectionSecret: introspectionKey.Get(lookup),
 		CA:                  caKey.Get(lookup),
+		Flow:                login.Flow(flowKey.Get(lookup)),
+		ClientSecret:        clientSecretKey.Get(lookup),
 		Scopes:              scopesKey.Get(lookup),
 		Resource:            resourceKey.Get(lookup),
 	}

@@ -99,7 +99,7 @@ func TestRealIssuer(t *testing.T) {
 
 func testUnrenewedIDToken(t *testing.T, address string) {
 	c := checkerOf(Config{Issuer: address, ClientID: "minimal", Scopes: []string{"openid", "offline_access"}})
-	device, err := c.StartLogin(t.Context(), "test")
+	device, err := c.StartDeviceLogin(t.Context(), "test")
 	if err != nil {
 		t.Fatal(err)
 	}

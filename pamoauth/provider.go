@@ -99,7 +99,8 @@ func (p *provider) introspect(ctx context.Context, issuer *oidc.Provider, token 
 	case err != nil:
 		return Identity{}, unavailable("the introspection request failed: %s", excerpt(err, token))
 	case c["active"] != true:
-		return Identity{}, refused("the issuer reports that the token is not active")
+		return Identity{}, refused("the issuer reports that the token is not active, " +
+			"which Keycloak also does if the token's aud lacks the introspecting client")
 	case p.Audience != "" && !c.hasAudience(p.Audience), p.Audience == "" && c["client_id"] != p.ClientID:
 		return Identity{}, refused("the token was not issued for %s", cmp.Or(p.Audience, p.ClientID))
 	}

@@ -319,14 +319,32 @@ func (c *Client) DisconnectPoolerClients(ctx context.Context, instance, database
 	return c.change(ctx, request{method: http.MethodDelete, path: path})
 }
 
-// StartLogin begins a login at the identity provider. It needs no credentials.
-func (c *Client) StartLogin(ctx context.Context) (login.DeviceLogin, error) {
+// LoginMethods tells whether and how people log in at an identity provider. It needs no credentials.
+func (c *Client) LoginMethods(ctx context.Context) (login.LoginMethods, error) {
+	return get[login.LoginMethods](ctx, c, "/login", nil)
+}
+
+// StartDeviceLogin begins a device login at the identity provider. It needs no credentials.
+func (c *Client) StartDeviceLogin(ctx context.Context) (login.DeviceLogin, error) {
 	return call[login.DeviceLogin](ctx, c, request{method: http.MethodPost, path: "/login/device", idempotent: true})
 }
 
-// Grant asks for the result of a login, or renews its token. It needs no credentials.
-func (c *Client) Grant(ctx context.Context, grant login.GrantRequest) (login.Grant, error) {
-	return call[login.Grant](ctx, c, request{method: http.MethodPost, path: "/login/token", value: grant})
+// StartCodeLogin begins a login with an authorization code. It needs no credentials.
+func (c *Client) StartCodeLogin(ctx context.Context, body login.CodeLoginRequest) (login.CodeLogin, error) {
+	return call[login.CodeLogin](ctx, c, request{
+		method: http.MethodPost, path: "/login/code", value: body, idempotent: true,
+	})
+}
+
+// Grant asks for the result of a login, or renews its token. It needs no credentials. The result's Expires is by the
+// clock of this machine.
+func (c *Client) Grant(ctx context.Context, body login.GrantRequest) (login.Grant, error) {
+	sent := time.Now()
+	grant, err := call[login.Grant](ctx, c, request{method: http.MethodPost, path: "/login/token", value: body})
+	if grant.ExpiresInSeconds > 0 {
+		grant.Expires = sent.Add(time.Duration(grant.ExpiresInSeconds) * time.Second)
+	}
+	return grant, err
 }
 
 // Caller returns the name and rights that the client's credentials grant.

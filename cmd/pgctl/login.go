@@ -32,6 +32,9 @@ func loginCommand() *command {
 		Flags: append([]cli.Flag{
 			caFingerprintFlag(),
 			&cli.BoolFlag{Name: "oidc", Usage: "sign in at the identity provider with a browser, instead of using a token"},
+			&cli.StringFlag{
+				Name: "flow", Usage: "sign in with this OAuth2 `FLOW`: device or code", DefaultText: "the setting oidc.flow",
+			},
 		}, clientFlags()...),
 		Effect: modifies,
 		Prints: []any{contexts.LoginResult{}},
@@ -72,13 +75,9 @@ func login(ctx context.Context, s *session, _ []string) error {
 		Token:     s.readToken,
 		DryRun:    s.Bool("dry-run"),
 	}
-	if s.Bool("oidc") {
-		if options.Cert != "" || options.Key != "" || s.String("token-file") != "" {
-			return usageError("--oidc cannot be combined with --cert, --key-file or --token-file")
-		}
-		options.ShowDevice = func(device apilogin.DeviceLogin) {
-			s.progressf("To sign in, open %s\nand enter or confirm the code %s", device.URL, device.UserCode)
-		}
+	options.Provider, err = s.providerLogin()
+	if err != nil {
+		return err
 	}
 
 	result, err := contexts.Login(ctx, options)
@@ -98,6 +97,31 @@ func login(ctx context.Context, s *session, _ []string) error {
 			fmt.Fprintf(w, "context %s is up to date\n", result.Name)
 		}
 	})
+}
+
+// providerLogin interprets --oidc and --flow. It returns nil without them.
+func (s *session) providerLogin() (*contexts.ProviderLogin, error) {
+	flow := apilogin.Flow(s.String("flow"))
+	if !s.Bool("oidc") && flow == "" {
+		return nil, nil
+	}
+	if err := flow.Check(); flow != "" && err != nil {
+		return nil, usageError("%w", err).At("flow")
+	}
+	if s.String("cert") != "" || s.String("key-file") != "" || s.String("token-file") != "" {
+		return nil, usageError("--oidc cannot be combined with --cert, --key-file or --token-file")
+	}
+
+	return &contexts.ProviderLogin{
+		Flow: flow,
+		ShowDevice: func(device apilogin.DeviceLogin) {
+			s.progressf("To sign in, open %s\nand enter or confirm the code %s", device.URL, device.UserCode)
+		},
+		ShowPage: func(url string) {
+			s.progressf("To sign in, open %s\nin a browser on this machine", url)
+			openBrowser(url)
+		},
+	}, nil
 }
 
 // commandPrefix returns how to invoke pgctl for the named context.

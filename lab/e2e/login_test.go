@@ -125,7 +125,7 @@ func TestLoginAtIdentityProvider(t *testing.T) {
 		{"teams_api_url", teamsAPI.URL},
 		{"teams.interval", "1s"},
 		{"enable_teams_api", "true"},
-		{"oidc.issuer", issuer.Start(t)},
+		{"oidc.issuer", issuer.Start(t, "https://127.0.0.2:7432/ui/")},
 		{"oidc.client_id", issuer.ClientID},
 		{"oidc.audience", audience},
 		{"oidc.resource", audience},
@@ -147,6 +147,7 @@ func TestLoginAtIdentityProvider(t *testing.T) {
 	checkQueryWithOwnLogin(t, ann)
 	first := checkRenewal(t, ann)
 	t.Run("console", checkConsoleLogin)
+	t.Run("code flow", checkCodeFlow)
 
 	old, host := primaryOf(t, "club")
 	killHost(t, host)
@@ -218,4 +219,27 @@ func checkConsoleLogin(t *testing.T) {
 	b.Await(`find("td", "club")`)
 	b.Eval(`sessionStorage.setItem("pgctl.token", "expired")`)
 	b.Await(`sessionStorage.getItem("pgctl.token")?.length > 100 && find("td", "club")`)
+}
+
+// checkCodeFlow signs in at a client that may not use the device flow.
+func checkCodeFlow(t *testing.T) {
+	use := func(client, flow string) {
+		mustRun(t, "system", "setting", "set", "oidc.client_id", client)
+		mustRun(t, "system", "setting", "set", "oidc.flow", flow)
+	}
+	use(issuer.CodeClientID, "code")
+	defer use(issuer.ClientID, "device")
+
+	bob := logIn(t, "bob")
+	bob.await(t, "I am bob", "psql", "club", "--", "-Atc", "SELECT 'I am ' || current_user")
+	checkRenewal(t, bob)
+
+	b := browser.Start(t)
+	b.Open("https://127.0.0.2:7432/ui/#/clusters/club")
+	b.Click(`find("button", "single sign-on")`)
+	b.Await(`document.querySelector("input[name=login]")`)
+	b.Eval(`document.forms[0].login.value = "bob", document.forms[0].password.value = "any", document.forms[0].submit()`)
+	b.Await(`document.querySelector("input[value=consent]")`)
+	b.Eval(`document.forms[0].submit()`)
+	b.Await(`location.search === "" && location.hash === "#/clusters/club" && document.body.innerText.includes("club-0")`)
 }

@@ -23,9 +23,12 @@ import (
 	"github.com/pgctl/pgctl/lab/drivers"
 )
 
-// The provider's clients. The public ones, ClientID, "other" and "minimal", use the device flow.
+// The provider's clients. The public ones, ClientID, "other" and "minimal", use the device flow. CodeClientID and
+// ConfidentialID may use only the code flow, and ConfidentialID has IntrospectionSecret as its secret.
 const (
 	ClientID            = "pgctl"
+	CodeClientID        = "browser"
+	ConfidentialID      = "confidential"
 	IntrospectionID     = "daemon"
 	IntrospectionSecret = "s3cret +/%"
 )
@@ -33,8 +36,9 @@ const (
 //go:embed issuer.mjs
 var program string
 
-// Start runs the provider on a loopback port until the test ends, and returns its URL.
-func Start(t testing.TB) string {
+// Start runs the provider on a loopback port until the test ends, and returns its URL. The code flow may redirect to
+// /callback on any loopback port, and to redirects.
+func Start(t testing.TB, redirects ...string) string {
 	t.Helper()
 	testscope.NeedsServer(t)
 	if _, err := os.Stat(filepath.Join(drivers.CacheDir(), "node_modules/oidc-provider")); err != nil {
@@ -42,7 +46,8 @@ func Start(t testing.TB) string {
 	}
 
 	var stderr bytes.Buffer
-	node := exec.Command("node", "--input-type=module", "-e", program, drivers.CacheDir())
+	args := []string{"--input-type=module", "-e", program, drivers.CacheDir()}
+	node := exec.Command("node", append(args, redirects...)...)
 	node.Stderr = &stderr
 	stdin, _ := node.StdinPipe() // pipes fail only after Start
 	stdout, _ := node.StdoutPipe()
@@ -68,7 +73,8 @@ var (
 	hiddenInput = regexp.MustCompile(`<input type="hidden" name="([^"]+)" value="([^"]*)"`)
 )
 
-// Approve does what a person does with the verification link of a device login: confirm, sign in and consent.
+// Approve does what a person does with the link of a login: confirm, sign in and consent. In the code flow, it also
+// follows the redirect to the client.
 func Approve(t testing.TB, link, name string) {
 	t.Helper()
 	jar, _ := cookiejar.New(nil)
@@ -77,7 +83,7 @@ func Approve(t testing.TB, link, name string) {
 	response, err := browser.Get(link)
 	for range 10 {
 		page := read(t, response, err)
-		if strings.Contains(page, "Sign-in Success") {
+		if strings.Contains(page, "Sign-in Success") || response.Request.URL.Query().Has("code") {
 			return
 		}
 

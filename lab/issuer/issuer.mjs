@@ -14,13 +14,21 @@ const publicClient = (client_id) => ({
   client_id, token_endpoint_auth_method: "none", redirect_uris: [], response_types: [],
   grant_types: ["urn:ietf:params:oauth:grant-type:device_code", "refresh_token"],
 });
+// Like a tenant of Entra ID with its defaults, these may not use the device flow.
+const codeClient = (client_id, authentication) => ({
+  client_id, ...authentication, application_type: "native", grant_types: ["authorization_code", "refresh_token"],
+  redirect_uris: ["http://127.0.0.1/callback", ...process.argv.slice(2)],
+});
 const provider = new Provider(url, {
   clients: [
     publicClient("pgctl"),
     publicClient("other"),
     publicClient("minimal"),
+    codeClient("browser", { token_endpoint_auth_method: "none" }),
+    codeClient("confidential", { token_endpoint_auth_method: "client_secret_post", client_secret: "s3cret +/%" }),
     { client_id: "daemon", client_secret: "s3cret +/%", redirect_uris: [], response_types: [], grant_types: [] },
   ],
+  issueRefreshToken: () => true, // as Keycloak and Entra ID do, without prompt=consent
   features: {
     deviceFlow: { enabled: true },
     introspection: { enabled: true, allowedPolicy: () => true },

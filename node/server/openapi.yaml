@@ -2424,6 +2424,25 @@ paths:
         "429": {$ref: '#/components/responses/TooMany'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Error'}
+  /login/code:
+    post:
+      operationId: startCodeLogin
+      summary: Start a login with an authorization code at the identity provider
+      security: []
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/CodeLoginRequest'}}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/CodeLogin'}}
+        "400": {$ref: '#/components/responses/Invalid'}
+        "422": {$ref: '#/components/responses/Refused'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
   /login/device:
     post:
       operationId: startLogin
@@ -2441,7 +2460,7 @@ paths:
   /login/token:
     post:
       operationId: grantToken
-      summary: Poll for the result of a device login, or renew its token
+      summary: Get the result of a login, or renew its token
       security: []
       requestBody:
         content:
@@ -4348,6 +4367,20 @@ components:
         index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
         ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
         clusters: {type: array, items: {$ref: '#/components/schemas/ClusterSummary'}, description: sorted by name}
+    CodeLogin:
+      type: object
+      description: CodeLogin is the response to POST /v1/login/code.
+      required: [url, state, verifier]
+      properties:
+        url: {type: string, description: where the person signs in}
+        state: {type: string, description: a redirect without it belongs to another login}
+        verifier: {type: string, description: secret}
+    CodeLoginRequest:
+      type: object
+      description: CodeLoginRequest is the body of POST /v1/login/code.
+      required: [redirectURI]
+      properties:
+        redirectURI: {type: string, description: as registered at the provider}
     CollationReport:
       type: object
       description: CollationReport tells whether an instance's host sorts text like the libraries that the indexes were built with.
@@ -5042,12 +5075,16 @@ components:
       properties:
         token: {type: string, description: for the API and for PostgreSQL}
         expires: {type: string, format: date-time, description: when to renew the token}
+        expiresInSeconds: {type: integer, description: 'the same, for a client whose clock differs'}
         refreshToken: {type: string}
         slowDown: {type: boolean, description: add 5 seconds to the interval}
     GrantRequest:
       type: object
-      description: GrantRequest is the body of POST /v1/login/token. Exactly one field is set.
+      description: GrantRequest is the body of POST /v1/login/token. It has exactly one of `code`, `deviceCode` and `refreshToken`.
       properties:
+        code: {type: string, description: from the redirect; needs `verifier` and `redirectURI`}
+        verifier: {type: string}
+        redirectURI: {type: string}
         deviceCode: {type: string}
         refreshToken: {type: string}
     Hold:
@@ -5675,6 +5712,7 @@ components:
       required: [oidc]
       properties:
         oidc: {type: boolean, description: people can log in at an identity provider}
+        flow: {type: string, enum: [device, code], description: 'how, unless they choose'}
     Logs:
       type: object
       description: Logs is the response to GET /v1/clusters/{name}/logs.

@@ -31,8 +31,7 @@ type LoginOptions struct {
 	// Cert and Key are the paths of a client certificate. If both are empty, Token is called for an API token.
 	Cert, Key string
 	Token     func() (string, error)
-	// ShowDevice, if set, selects a login at the identity provider. It tells the person where to sign in.
-	ShowDevice func(login.DeviceLogin)
+	Provider  *ProviderLogin // replaces Token unless it is nil
 }
 
 // LoginResult describes the context that Login saved.
@@ -64,7 +63,7 @@ func Login(ctx context.Context, opts LoginOptions) (LoginResult, error) {
 
 	oldToken := opts.savedToken()
 	result := LoginResult{Name: opts.Name, Current: cfg.Current == opts.Name || cfg.isEmpty(), Changed: true}
-	if opts.DryRun && opts.ShowDevice != nil {
+	if opts.DryRun && opts.Provider != nil {
 		return result, nil
 	}
 	if opts.DryRun {
@@ -152,8 +151,8 @@ func (o LoginOptions) saveCredentials(ctx context.Context) (Context, []api.HostD
 	added := Context{CA: o.Name + "/ca.pem"}
 	trial := client.Config{Addresses: []string{o.Address}, CA: newCA, UserAgent: o.UserAgent}
 	var grant login.Grant
-	if o.ShowDevice != nil {
-		grant, err = deviceLogin(ctx, trial, o.ShowDevice)
+	if o.Provider != nil {
+		grant, err = o.Provider.run(ctx, trial)
 		if err != nil {
 			return Context{}, nil, err
 		}

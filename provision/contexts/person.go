@@ -27,15 +27,37 @@ const (
 	maxPollFailures = 5
 )
 
-// deviceLogin calls show with what the person must do, and waits until that is done.
-func deviceLogin(ctx context.Context, cfg client.Config, show func(login.DeviceLogin)) (login.Grant, error) {
+// ProviderLogin selects a login at the identity provider. Its functions tell the person where to sign in.
+type ProviderLogin struct {
+	Flow       login.Flow // empty for the installation's
+	ShowDevice func(login.DeviceLogin)
+	ShowPage   func(url string) // must be opened by a browser on this machine
+}
+
+// run waits until the person has signed in.
+func (p ProviderLogin) run(ctx context.Context, cfg client.Config) (login.Grant, error) {
 	daemon, err := client.New(cfg)
 	if err != nil {
 		return login.Grant{}, err
 	}
 	defer daemon.Close()
 
-	device, err := daemon.StartLogin(ctx)
+	if p.Flow == "" {
+		methods, err := daemon.LoginMethods(ctx)
+		if err != nil {
+			return login.Grant{}, err
+		}
+		p.Flow = methods.Flow
+	}
+	if p.Flow == login.CodeFlow {
+		return codeLogin(ctx, daemon, p.ShowPage)
+	}
+	return deviceLogin(ctx, daemon, p.ShowDevice)
+}
+
+// deviceLogin calls show with what the person must do, and waits until that is done.
+func deviceLogin(ctx context.Context, daemon *client.Client, show func(login.DeviceLogin)) (login.Grant, error) {
+	device, err := daemon.StartDeviceLogin(ctx)
 	if err != nil {
 		return login.Grant{}, err
 	}

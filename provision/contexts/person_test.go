@@ -34,7 +34,7 @@ func TestDeviceLoginSurvivesBrokenConnection(t *testing.T) {
 		t.Fatal(err)
 	}
 	cfg := client.Config{Addresses: []string{daemon.URL}, CA: ca}
-	grant, err := deviceLogin(t.Context(), cfg, func(login.DeviceLogin) {})
+	grant, err := ProviderLogin{Flow: login.DeviceFlow, ShowDevice: func(login.DeviceLogin) {}}.run(t.Context(), cfg)
 	if err != nil || grant.Token != "token" {
 		t.Errorf("got %+v, %v", grant, err)
 	}

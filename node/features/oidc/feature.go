@@ -64,15 +64,19 @@ func secretUses(state *fsm.State, _ *model.Cluster) []secrets.Use {
 	return settingUses(state, state.SettingValue)
 }
 
-// settingUses returns the credentials with which a host checks the tokens of logins.
+// settingUses returns the credentials with which a host gets and checks the tokens of logins.
 func settingUses(_ *fsm.State, get settings.Lookup) []secrets.Use {
-	const setting = "oidc.introspection_secret_name"
-	name := pamoauth.ConfigFrom(get).IntrospectionSecret
-	if name == "" {
-		return nil
+	var uses []secrets.Use
+	add := func(setting, name string, keys ...string) {
+		if name != "" {
+			uses = append(uses, secrets.Use{
+				Ref: secrets.Ref{Owner: model.Installation, Name: name}, Field: setting, User: "setting " + setting, Keys: keys,
+			})
+		}
 	}
-	return []secrets.Use{{
-		Ref: secrets.Ref{Owner: model.Installation, Name: name}, Field: setting, User: "setting " + setting,
-		Keys: []string{pamoauth.ClientIDKey, pamoauth.ClientSecretKey},
-	}}
+
+	config := pamoauth.ConfigFrom(get)
+	add("oidc.introspection_secret_name", config.IntrospectionSecret, pamoauth.ClientIDKey, pamoauth.ClientSecretKey)
+	add("oidc.client_secret_name", config.ClientSecret, pamoauth.ClientSecretKey)
+	return uses
 }

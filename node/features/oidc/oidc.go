@@ -83,11 +83,15 @@ func (l Logins) Routes() []server.Route {
 		{Method: "GET", Path: "/login", Role: server.Anonymous, TLSOnly: true, Handler: l.methods, Doc: server.Doc{
 			ID: "getLoginMethods", Summary: "Tell whether an identity provider is set", Response: login.LoginMethods{},
 		}},
-		{Method: "POST", Path: "/login/device", Role: server.Anonymous, TLSOnly: true, Handler: l.start, Doc: server.Doc{
+		{Method: "POST", Path: "/login/device", Role: server.Anonymous, TLSOnly: true, Handler: l.device, Doc: server.Doc{
 			ID: "startLogin", Summary: "Start a device login at the identity provider", Response: login.DeviceLogin{},
 		}},
+		{Method: "POST", Path: "/login/code", Role: server.Anonymous, TLSOnly: true, Handler: l.code, Doc: server.Doc{
+			ID: "startCodeLogin", Summary: "Start a login with an authorization code at the identity provider",
+			Request: login.CodeLoginRequest{}, Response: login.CodeLogin{},
+		}},
 		{Method: "POST", Path: "/login/token", Role: server.Anonymous, TLSOnly: true, Handler: l.grant, Doc: server.Doc{
-			ID: "grantToken", Summary: "Poll for the result of a device login, or renew its token",
+			ID: "grantToken", Summary: "Get the result of a login, or renew its token",
 			Request: login.GrantRequest{}, Response: login.Grant{},
 		}},
 		{Method: "GET", Path: "/login/caller", Role: model.Viewer, Handler: caller, Doc: server.Doc{
@@ -97,16 +101,34 @@ func (l Logins) Routes() []server.Route {
 }
 
 func (l Logins) methods(w http.ResponseWriter, _ *http.Request) error {
-	return server.WriteJSON(w, api.Meta{}, login.LoginMethods{OIDC: l.Enabled()})
+	var methods login.LoginMethods
+	if config := pamoauth.ConfigFrom(l.Store.State().SettingValue); config.OffersLogin() {
+		methods = login.LoginMethods{OIDC: true, Flow: config.Flow}
+	}
+	return server.WriteJSON(w, api.Meta{}, methods)
 }
 
-func (l Logins) start(w http.ResponseWriter, r *http.Request) error {
-	device, err := l.Checker.StartLogin(r.Context(), clientAddress(r))
+func (l Logins) device(w http.ResponseWriter, r *http.Request) error {
+	device, err := l.Checker.StartDeviceLogin(r.Context(), clientAddress(r))
 	if err != nil {
 		return err
 	}
 	w.Header().Set("Cache-Control", "no-store")
 	return server.WriteJSON(w, api.Meta{}, device)
+}
+
+func (l Logins) code(w http.ResponseWriter, r *http.Request) error {
+	var request login.CodeLoginRequest
+	r.Body = http.MaxBytesReader(w, r.Body, maxBody)
+	if err := server.ReadJSON(r, &request); err != nil {
+		return err
+	}
+	started, err := l.Checker.StartCodeLogin(r.Context(), clientAddress(r), request.RedirectURI)
+	if err != nil {
+		return err
+	}
+	w.Header().Set("Cache-Control", "no-store")
+	return server.WriteJSON(w, api.Meta{}, started)
 }
 
 func (l Logins) grant(w http.ResponseWriter, r *http.Request) error {
