@@ -25,6 +25,7 @@ type setUp struct {
 	Patroni         map[string]any
 	Before, After   string
 	Refusal, Remedy string
+	Warning, Check  string
 }
 
 // TestAdoptionOfSetUps adopts what teams commonly run, and gives it back. PGCTL_LAB=short runs the first, which is
@@ -82,11 +83,15 @@ func (p *patroniLab) adoptSetUp(h hosts.Host, s setUp) {
 		p.dba(h, "run", s.Remedy)
 	}
 	p.awaitDryRun("")
+	if out, _ := p.run(p.adoptCommand("--dry-run")...); s.Warning != "" && !strings.Contains(out, s.Warning) {
+		p.Errorf("the plan lacks %q:\n%s", s.Warning, out)
+	}
 
 	p.keeps("identity", p.members, func() {
 		p.changesAsPlanned(func() {
 			p.underWrites(postgresAt(h), func() { p.Log(p.mustRun(p.adoptCommand("--yes")...)) })
 		})
+		p.dba(h, "run", s.Check)
 		p.underWrites(postgresAt(h), func() { p.Log(p.mustRun("release", "shop", "--yes")) })
 	})
 	p.dba(h, "systemctl", "disable", "--now")

@@ -71,16 +71,21 @@ func Requirements(spec model.ClusterSpec) []Requirement {
 	return all
 }
 
+// IsLocaleParameter reports whether a parameter names a locale, which Requirements asks of the cluster's hosts.
+func IsLocaleParameter(name string) bool {
+	return slices.Contains([]string{"lc_monetary", "lc_numeric", "lc_time"}, strings.ToLower(name))
+}
+
 func parameterRequirements(parent string, parameters map[string]string, searchesElsewhere bool) (all []Requirement) {
 	for _, name := range slices.Sorted(maps.Keys(parameters)) {
 		value := parameters[name]
 		field := parent + "." + name
-		switch strings.ToLower(name) {
-		case "lc_monetary", "lc_numeric", "lc_time":
+		switch lower := strings.ToLower(name); {
+		case IsLocaleParameter(name):
 			if value != "" {
 				all = append(all, Requirement{Locale, value, field})
 			}
-		case "shared_preload_libraries", "session_preload_libraries":
+		case lower == "shared_preload_libraries", lower == "session_preload_libraries":
 			for library := range strings.SplitSeq(value, ",") {
 				library, inLibdir := strings.CutPrefix(strings.Trim(strings.TrimSpace(library), `"`), "$libdir/")
 				if library != "" && !strings.Contains(library, "/") && (inLibdir || !searchesElsewhere) {

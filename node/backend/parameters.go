@@ -12,6 +12,7 @@ import (
 	"sync"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/model/placement"
 	"github.com/pgctl/pgctl/node/peer"
 	pgconfig "github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/control"
@@ -122,6 +123,9 @@ func (v *ParameterValidator) serve(ctx context.Context, _ string, r validationRe
 	if _, known := catalog[pgconfig.OutputPlugins]; !known {
 		r.Parameters, _ = pgconfig.WithoutOutputPlugins(r.Parameters)
 	}
+	// This host need not be one of the cluster's, so its locales say nothing.
+	r.Parameters = maps.Clone(r.Parameters)
+	maps.DeleteFunc(r.Parameters, func(name, _ string) bool { return placement.IsLocaleParameter(name) })
 	if len(problems) == 0 {
 		problems = v.checkWithBinary(ctx, catalog, r)
 	}

@@ -131,6 +131,7 @@ func (i *Instance) IgnoredSettings(ctx context.Context, declared []string) ([]st
 	return i.queryStrings(ctx, `select format('%s in %s: PostgreSQL refuses the name or the value',
 			f.name, regexp_replace(f.sourcefile, '.*/', ''))
 		from pg_file_settings f where f.error is not null and f.sourcefile is not null and f.name is not null
+			and not `+config.NamesObjectSQL+`
 			and lower(f.name) not in (select lower(name) from pg_settings where pending_restart)
 		union all `+overridesSQL+` and s.setrole = 0 and s.setdatabase = 0 order by 1`, declared)
 }

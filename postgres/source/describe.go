@@ -101,7 +101,8 @@ func Describe(ctx context.Context, name string, connect Connector) (s Descriptio
 
 // SettingsSQL returns Description.Settings as a JSON object.
 const SettingsSQL = `select coalesce(json_object_agg(lower(name), setting order by priority), '{}') from (
-	select name, setting, seqno priority from pg_file_settings where applied
+	select name, setting, seqno priority from pg_file_settings
+		where applied or (error is not null and ` + config.NamesObjectSQL + `)
 	union all select name, current_setting(name), 1000000 from pg_settings where source = 'command line') x`
 
 func (s *Description) readServer(ctx context.Context, conn *pgx.Conn) error {

@@ -4,6 +4,7 @@
 # env      overrides that script's variables
 # before   runs as root before Patroni starts, and after runs as root once it leads
 # refusal  is what the plan must say until remedy has run as root
+# warning  is what the plan must say, and check must succeed as root after the adoption
 #
 # $ADDRESS and $DATA are replaced. Autobase's layout needs several members; see configure_aged in dba.
 
@@ -19,6 +20,24 @@
     postgresql:
       listen: "$ADDRESS:5432"
       parameters: {unix_socket_directories: "."}
+
+- name: dependents # units that need Patroni's, and a search configuration of one database
+  after: |
+    dba sql "CREATE DATABASE chat"
+    dba sql "CREATE SCHEMA chat; CREATE TEXT SEARCH CONFIGURATION chat.words (COPY = english)" chat
+    dba sql "ALTER SYSTEM SET default_text_search_config = 'chat.words'" chat
+    dba sql "SELECT pg_reload_conf()"
+    for unit in pool:Requires=patroni exporter:PartOf=patroni webapp:BindsTo=pool; do
+      printf '[Unit]\n%s.service\n[Service]\nExecStart=sleep infinity\n' "${unit#*:}" \
+        >"/etc/systemd/system/${unit%:*}.service"
+    done
+    systemctl daemon-reload
+    systemctl start pool exporter webapp
+  warning: systemd stops exporter.service, pool.service, webapp.service
+  check: |
+    for unit in pool exporter webapp; do systemctl is-active "$unit"; done
+    test "$(dba sql "SHOW default_text_search_config" chat)" = chat.words
+    systemctl stop pool exporter webapp
 
 - name: sample # the paths are relative, as in the file that comes with Patroni
   patroni:

@@ -16,6 +16,7 @@ import (
 	"github.com/pgctl/pgctl/postgres/roles"
 	"github.com/pgctl/pgctl/postgres/wal"
 	"github.com/pgctl/pgctl/system/netif"
+	"github.com/pgctl/pgctl/system/systemd"
 )
 
 // headStart is how long the standbys of a failed adoption wait for the primary to run again.
@@ -31,6 +32,7 @@ const (
 // prepare records the way back, and creates pgctl's roles.
 func (j *job) prepare(ctx context.Context) (err error) {
 	j.record = record{Parameters: j.Cluster.Spec.Parameters, Active: activeUnits(ctx, j.self.OtherUnits)}
+	j.record.Dependents = systemd.StoppedWith(ctx, j.units()...)
 	if j.change.Scope != "" {
 		j.record.Patroni, err = j.User.FindPatroni(j.self.DataDir)
 	} else {
@@ -165,7 +167,7 @@ func (j *job) units() []string {
 // without a Patroni that would demote it.
 func (j *job) stopPrimary(ctx context.Context) error {
 	if !j.isPrimary {
-		return systemctl(ctx, "stop", j.self.Unit)
+		return j.stop(ctx, j.self.Unit)
 	}
 	if err := j.beginShutdown(ctx); err != nil {
 		return err
@@ -208,9 +210,26 @@ func (j *job) stopStandby(ctx context.Context) error {
 	return errors.Join(j.awaitShutdown(ctx), j.stopUnits(ctx))
 }
 
+// stop stops blocked units, and starts again what systemd has stopped with them.
+func (j *job) stop(ctx context.Context, units ...string) error {
+	if err := systemctl(ctx, "stop", units...); err != nil {
+		return err
+	}
+	j.startDependents(ctx)
+	return nil
+}
+
+// startDependents does not wait, since a dependent may wait for PostgreSQL. One that cannot start must not prolong the
+// outage; the plan has named it.
+func (j *job) startDependents(ctx context.Context) {
+	for _, unit := range j.record.Dependents {
+		_ = run(ctx, "systemctl", "start", "--no-block", "--", unit)
+	}
+}
+
 // stopUnits also removes the addresses that vip-manager leaves behind, because pgctl takes none that is in use.
 func (j *job) stopUnits(ctx context.Context) error {
-	if err := systemctl(ctx, "stop", j.units()...); err != nil || len(j.self.VirtualIPs) == 0 {
+	if err := j.stop(ctx, j.units()...); err != nil || len(j.self.VirtualIPs) == 0 {
 		return err
 	}
 
@@ -287,7 +306,11 @@ func (j *job) startUnits(ctx context.Context) error {
 		return err
 	}
 	wasStopped := func(unit string) bool { return unit != j.self.Unit && !slices.Contains(j.record.Active, unit) }
-	return systemctl(ctx, "start", slices.DeleteFunc(j.units(), wasStopped)...)
+	if err := systemctl(ctx, "start", slices.DeleteFunc(j.units(), wasStopped)...); err != nil {
+		return err
+	}
+	j.startDependents(ctx)
+	return nil
 }
 
 // resumeReverted ends a failed adoption. A host that was down gets here without having reverted.

@@ -60,6 +60,7 @@ type record struct {
 	Parameters map[string]string `json:"parameters,omitempty"` // of the spec at that time
 	Arguments  []string          `json:"arguments,omitempty"`  // of the postmaster
 	Active     []string          `json:"active,omitempty"`     // those of the member's OtherUnits that were running
+	Dependents []string          `json:"dependents,omitempty"` // running units that systemd stops with the member's
 	HadRoles   bool              `json:"hadRoles,omitempty"`   // of pgctl, from an earlier release
 	Before     *Before           `json:"before,omitempty"`
 

@@ -285,7 +285,7 @@ func (p prediction) services() (all []outcome.Difference) {
 	if p.Patroni.API.TLS {
 		add("TLS of the health checks (HAProxy's check-ssl)", "on", "off")
 	}
-	if p.Patroni.Callbacks || len(p.Patroni.Config.PostgreSQL.Callbacks) > 0 {
+	if p.Patroni.hasCallbacks() {
 		add("Patroni's callbacks, pre_promote and before_stop", "run", "(do not run; see webhooks and virtual IPs)")
 	}
 	add("members in patronictl list", "all", "none")

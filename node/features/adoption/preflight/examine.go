@@ -11,6 +11,8 @@ import (
 	"github.com/pgctl/pgctl/node/features/adoption/outcome"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/foreign"
+	"github.com/pgctl/pgctl/system/netif"
+	"github.com/pgctl/pgctl/system/systemd"
 )
 
 // A target names a member on a host by one of its fields.
@@ -53,6 +55,12 @@ func examine(ctx context.Context, request jobRequest) (f facts, err error) {
 		f.Unit = unitOf(ctx, pid)
 	}
 
+	units := []string{f.Unit.Name}
+	for _, c := range f.Companions {
+		units = append(units, c.Unit)
+	}
+	f.Dependents = systemd.StoppedWith(ctx, units...)
+
 	if d.ready() && !d.OfPgctl && d.Major >= config.OldestMajor {
 		err = f.examineRunning(ctx, user, p)
 	}
@@ -68,6 +76,11 @@ func (f *facts) examineRunning(ctx context.Context, user foreign.User, p *foreig
 	f.Directory.ConfigFile = f.Server.Current["config_file"]
 	pid, _, _, _ := user.Postmaster(dir)
 	f.Environment = ownVariables(pid)
+	ofHost, err := netif.Addresses()
+	if err != nil {
+		return err
+	}
+	f.FurtherAddresses = furtherAddresses(ofHost, f.Server.Addresses)
 
 	conn, err := user.Connect(ctx, dir, p, "postgres")
 	if err != nil {

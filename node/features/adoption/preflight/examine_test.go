@@ -107,6 +107,21 @@ func TestPlainServer(t *testing.T) {
 	}
 }
 
+func TestSearchConfigurationOfAnotherDatabase(t *testing.T) {
+	for _, version := range pgtest.Versions(t) {
+		s := pgtest.Start(t, pgtest.Options{Version: version, TCP: true})
+		s.SQL("create database chat")
+		s.SQL("create schema chat; create text search configuration chat.words (copy = english)", "--dbname=chat")
+		write(t, filepath.Join(s.Data, "postgresql.auto.conf"), "default_text_search_config = 'chat.words'\n")
+		s.SQL("select pg_reload_conf()")
+
+		_, got := checkDirectory(t, s, s.Data)
+		if got.Plan.Refusals != nil || got.Cluster.Spec.Parameters["default_text_search_config"] != "chat.words" {
+			t.Errorf("unexpected plan: %+v", got.Plan)
+		}
+	}
+}
+
 func TestRecoverBackupWithoutConfiguration(t *testing.T) {
 	s := pgtest.Start(t, pgtest.Options{Settings: []string{"max_connections=123"}})
 	s.SQL("create database shop")

@@ -20,6 +20,9 @@ type facts struct {
 	Unit       unit
 	Companions []companion
 	Strangers  []string // those of companionPrograms that other OS users run, and that were ignored
+	Dependents []string // active units that systemd stops with Unit, except those of Companions
+	// FurtherAddresses are those on which the server listens, and that look like virtual IPs.
+	FurtherAddresses []string
 	// Environment has the names of the variables that the team has given to the postmaster.
 	Environment []string
 
@@ -125,6 +128,10 @@ type patroniFacts struct {
 	Status  foreign.Status
 	Cluster clusterDocument
 	Config  dynamicConfig
+}
+
+func (p *patroniFacts) hasCallbacks() bool {
+	return p.Callbacks || len(p.Config.PostgreSQL.Callbacks) > 0
 }
 
 // clusterDocument is the response to GET /cluster.

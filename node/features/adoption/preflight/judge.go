@@ -71,7 +71,9 @@ func (j *judgement) result() Result {
 	j.checkServers()
 	j.derive()
 	j.settleManifest()
+	j.settleFurtherAddresses()
 	j.warnAboutChanges()
+	j.warnAboutDependents()
 	j.listRisks()
 	return j.Result
 }

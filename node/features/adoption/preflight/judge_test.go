@@ -157,8 +157,9 @@ func TestRefusals(t *testing.T) {
 
 func TestWarnings(t *testing.T) {
 	expect(t, func(p api.AdoptionPlan) []string { return p.Warnings }, map[string]change{
-		"lease mode":     func(p, _ *member) { p.Patroni.Config.SyncMode = "" },
-		"is not adopted": func(_, s *member) { s.Server.Senders = []sender{{Name: "reports"}} },
+		"lease mode":                      func(p, _ *member) { p.Patroni.Config.SyncMode = "" },
+		"stops pgbouncer.service on db-1": func(_, s *member) { s.Dependents = []string{"pgbouncer.service"} },
+		"is not adopted":                  func(_, s *member) { s.Server.Senders = []sender{{Name: "reports"}} },
 	})
 }
 

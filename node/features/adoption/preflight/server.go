@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/pgctl/pgctl/node/features/adoption/outcome"
+	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/foreign"
 	"github.com/pgctl/pgctl/postgres/hba"
 	"github.com/pgctl/pgctl/postgres/source"
@@ -47,6 +48,7 @@ const stateSQL = `with wal as (select
 // badLinesSQL finds what has been edited and cannot be loaded. It omits the messages, which may quote secrets.
 const badLinesSQL = `select array(
 	select concat(sourcefile, ':', sourceline) from pg_file_settings f where error !~ '"recovery_target'
+		and not coalesce(` + config.NamesObjectSQL + `, false)
 		and not exists (select from pg_settings where name = f.name and ` + unaffectedSQL + `)
 	union all select concat('pg_hba.conf:', line_number) from pg_hba_file_rules where type is null
 	union all select concat('pg_ident.conf:', line_number) from pg_ident_file_mappings where error is not null)`

@@ -41,6 +41,17 @@ func (j *judgement) warnAboutChanges() {
 	}
 }
 
+// warnAboutDependents names the units that the adoption interrupts.
+func (j *judgement) warnAboutDependents() {
+	for _, m := range j.members {
+		if len(m.Dependents) > 0 {
+			j.warn("systemd stops %s on %s together with %s; pgctl starts them again, but a unit with BindsTo= or "+
+				"Requisite= on it stays stopped until you remove that line", strings.Join(m.Dependents, ", "),
+				m.host.Name, m.Unit.Name)
+		}
+	}
+}
+
 // listRisks names what is wrong today, with or without pgctl.
 func (j *judgement) listRisks() {
 	primary := &j.primary().Server
