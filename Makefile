@@ -67,6 +67,10 @@ soak: ## run randomized and long tests with new seeds (hours): NAME=e2e selects,
 test-fresh: ## run demo and test on a clone of HEAD in a minimal Debian: SUITE=bookworm or trixie
 	@scripts/test-fresh
 
+.PHONY: test-install
+test-install: ## run the demo from the Debian package, and after go install from a git URL
+	@scripts/test-install
+
 .PHONY: test-arm64
 test-arm64: ## run the demo, the PAM module and the unit tests for arm64 under qemu-user (root)
 	@scripts/test-arm64

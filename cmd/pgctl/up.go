@@ -146,6 +146,8 @@ func (s *session) up(ctx context.Context, opts fleet.UpOptions) (fleet.UpResult,
 		return result, err
 	}
 
+	s.shortfalls = append(s.shortfalls, result.Omitted...)
+
 	next := "apply -f FILE"
 	if opts.Reinitialize {
 		next = "system recover --kit-file FILE --dry-run"

@@ -102,7 +102,7 @@ func checkPrimaryDataCenter(hosts []*model.Host, c *model.Cluster) (warnings []s
 func checkPgBouncer(hosts []*model.Host, c *model.Cluster) *model.Error {
 	var lacking []string
 	for _, h := range hosts {
-		if c.Spec.Pooler.Enabled() && h.PgBouncer == "" {
+		if c.Spec.Pooler.Enabled() && (h.PgBouncer == "" || model.IsPgBouncerTooOld(h.PgBouncer)) {
 			lacking = append(lacking, h.Name)
 		}
 	}
@@ -112,7 +112,8 @@ func checkPgBouncer(hosts []*model.Host, c *model.Cluster) *model.Error {
 
 	slices.Sort(lacking)
 	return model.Errorf(model.CodeRefused, "PgBouncer is not installed on %s", strings.Join(lacking, ", ")).
-		At("spec.enableConnectionPooler").WithHint("run pgctl up, or install the package pgbouncer")
+		At("spec.enableConnectionPooler").
+		WithHint("run pgctl up, or install the package pgbouncer, in version %s or later", model.OldestPgBouncer)
 }
 
 // remedy tells how to meet r. hosts must not be empty.

@@ -84,7 +84,7 @@ func Join(ctx context.Context, opts JoinOptions) error {
 		return err
 	}
 	in.Progress("%s is a host of %s", t.entry.Name, opts.CA.Subject.CommonName)
-	return nil
+	return model.Incomplete(in.omissions()...)
 }
 
 // resumeJoin starts any units that an interrupted Join left stopped on a host that was already admitted.

@@ -19,8 +19,9 @@ type target struct {
 	entry    provision.HostEntry
 	remote   atomic.Pointer[provision.Remote] // SSH connection; replaced after a reboot
 	executor executor
-	facts    *host.Facts // result of the last inspection
-	steps    []host.Step // planned changes
+	facts    *host.Facts       // result of the last inspection
+	steps    []host.Step       // planned changes
+	omitted  []model.Shortfall // the optional steps that have failed
 
 	formerRoute   provision.Route // by which it was last reached; zero if unknown
 	formerAddress string          // that it must leave; empty unless it is being renumbered
@@ -106,13 +107,23 @@ func (f *fleet) applySteps(ctx context.Context, t *target) error {
 		f.Progress("%s: %s (%d of %d)", t.entry.Name, s, n+1, len(t.steps))
 		_, err := t.executor.Execute(ctx, host.Request{Do: &s})
 		if err != nil && s.Kind == host.InstallPgBouncer && ctx.Err() == nil {
-			f.Progress("%s: continuing without PgBouncer, so clusters on this host cannot have a pooler: %v",
-				t.entry.Name, err)
+			f.Progress("%s: continuing without PgBouncer", t.entry.Name)
+			t.omitted = append(t.omitted, model.Shortf(model.ShortMissing,
+				"%s has no PgBouncer, so its clusters cannot have a pooler: %v", t.entry.Name, err).
+				WithHint("install the package pgbouncer there, or run the command again"))
 		} else if err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// omissions returns the optional steps that have failed on any host.
+func (f *fleet) omissions() (all []model.Shortfall) {
+	for _, t := range f.targets {
+		all = append(all, t.omitted...)
+	}
+	return all
 }
 
 // removePreviousBinary deletes the rollback binary of an earlier upgrade if this run installs a new one. It must run

@@ -74,6 +74,8 @@ type UpResult struct {
 	Servers        int    // number of initial Raft servers
 	CurrentContext bool   // whether its client context is the default
 	CAFingerprint  string // SHA-256, in hexadecimal
+
+	Omitted []model.Shortfall // optional steps that have failed
 }
 
 // installer holds the state of one call to Up or Join.
@@ -148,6 +150,7 @@ func Up(ctx context.Context, opts UpOptions) (UpResult, error) {
 		Hosts:          len(in.targets),
 		Servers:        len(in.installation.Servers),
 		CurrentContext: current,
+		Omitted:        in.omissions(),
 		CAFingerprint:  pki.FingerprintPEM([]byte(in.installation.Certificate)),
 	}, nil
 }

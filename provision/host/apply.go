@@ -13,7 +13,9 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
+	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/model"
 )
@@ -107,8 +109,34 @@ func (s Step) execute(ctx context.Context) error {
 	return model.Errorf(model.CodeInvalid, "unknown step %q", s.Kind)
 }
 
-// run runs a command. On failure the error includes the last lines of its output.
+const (
+	// lockedMessage is how apt 2.6 and its tools say that another process uses them, as on a machine that is still
+	// updating itself. They have then changed nothing. dnf waits by itself.
+	lockedMessage = "Could not get lock"
+	lockPatience  = 10 * time.Minute
+	lockInterval  = 2 * time.Second
+)
+
+// run runs a command, and repeats it while the package manager is locked. On failure the error includes the last lines
+// of its output.
 func run(ctx context.Context, binary string, args ...string) error {
+	for began := time.Now(); ; {
+		output, err := runOnce(ctx, binary, args)
+		if err == nil {
+			return nil
+		}
+		if strings.Contains(output, lockedMessage) && time.Since(began) < lockPatience &&
+			clock.Sleep(ctx, lockInterval) == nil {
+			continue
+		}
+
+		lines := strings.Split(strings.TrimSpace(output), "\n")
+		tail := strings.Join(lines[max(0, len(lines)-3):], "; ")
+		return fmt.Errorf("%s %s: %w: %s", binary, strings.Join(args, " "), err, tail)
+	}
+}
+
+func runOnce(ctx context.Context, binary string, args []string) (string, error) {
 	command := exec.CommandContext(ctx, binary, args...)
 	// After any installation, needrestart would restart each service that has an outdated library.
 	command.Env = append(os.Environ(), "DEBIAN_FRONTEND=noninteractive", "NEEDRESTART_SUSPEND=1", "LC_ALL=C.UTF-8")
@@ -116,13 +144,7 @@ func run(ctx context.Context, binary string, args ...string) error {
 	command.Stdout = &output
 	command.Stderr = &output
 	err := command.Run()
-	if err == nil {
-		return nil
-	}
-
-	lines := strings.Split(strings.TrimSpace(output.String()), "\n")
-	tail := strings.Join(lines[max(0, len(lines)-3):], "; ")
-	return fmt.Errorf("%s %s: %w: %s", binary, strings.Join(args, " "), err, tail)
+	return output.String(), err
 }
 
 // installBinary copies the running executable to BinaryPath and keeps the old one at PreviousBinaryPath.
@@ -175,6 +197,11 @@ func replaceFile(path string, mode fs.FileMode, text io.Reader) error {
 
 // startUnit enables and restarts a unit, and waits until systemd reports it as started.
 func startUnit(ctx context.Context, unit string) error {
+	if unit == DaemonUnit {
+		if err := tryUnprivileged(ctx); err != nil {
+			return err
+		}
+	}
 	if err := run(ctx, "systemctl", "daemon-reload"); err != nil {
 		return err
 	}

@@ -146,6 +146,8 @@ type Facts struct {
 	Majors []int  `json:"majors,omitempty"` // of PostgresDirs
 	PGDG   bool   `json:"pgdg,omitempty"`   // APT has the PostgreSQL project's repository
 
+	Software Software `json:"software,omitzero"`
+
 	LacksLocale    bool `json:"lacksLocale,omitempty"` // model.DefaultLocale is not installed
 	LacksXFS       bool `json:"lacksXFS,omitempty"`
 	LacksPgBouncer bool `json:"lacksPgBouncer,omitempty"`
@@ -356,7 +358,7 @@ const (
 // Preflight returns the problems that prevent provisioning the host. It compares the host's clock with now,
 // and its CA certificate with caPEM.
 func (d *DesiredState) Preflight(facts *Facts, now time.Time, caPEM string) []*model.Error {
-	var all []*model.Error
+	all := d.checkSoftware(facts)
 	refuse := func(hint, format string, args ...any) {
 		all = append(all, model.Errorf(model.CodeRefused, format, args...).WithHint("%s", hint))
 	}

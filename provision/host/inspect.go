@@ -60,6 +60,7 @@ func Inspect(ctx context.Context, q *Query, l *Listeners) (*Facts, error) {
 	f.LacksLocale = !(&model.Host{Locales: control.Locales(ctx)}).HasLocale(model.DefaultLocale)
 	f.LacksUser = !succeeds(ctx, "id", postgresUser)
 	f.LacksPgBouncer = pooler.Binary() == ""
+	f.examineSoftware(ctx)
 	f.LacksExtensions = missingPackages(ctx, f.Packager, q.Extensions)
 	f.FreeBytes, err = freeBytes(q.DataDir)
 	if err != nil {
@@ -234,6 +235,9 @@ func (f *Facts) findPostgres(ctx context.Context) {
 	for _, v := range control.Discover(ctx, PostgresPaths) {
 		f.PostgresDirs = append(f.PostgresDirs, v.Bin)
 		f.Majors = append(f.Majors, v.Major)
+		if v.LacksAmcheck() {
+			f.Software.LacksAmcheck = append(f.Software.LacksAmcheck, v.Major)
+		}
 	}
 }
 

@@ -66,6 +66,9 @@ func (v *view) review() api.Checkup {
 			Fix: "when it is fit again, run pgctl host rebalance --end-evacuation",
 		})
 	}
+	for _, h := range v.hosts {
+		out.Checks = append(out.Checks, reviewSoftware(&h)...)
+	}
 	out.Checks = append(out.Checks, v.reviewProblems()...)
 
 	production, exempt := v.productionClusters()

@@ -1,6 +1,7 @@
 package fetch
 
 import (
+	"bytes"
 	"context"
 	"crypto/ecdsa"
 	"crypto/ed25519"
@@ -162,6 +163,12 @@ func TestHTTPS(t *testing.T) {
 			http.Error(w, "a body with a s3cret", http.StatusUnauthorized)
 			return
 		}
+		body := must(io.ReadAll(r.Body))
+		if r.Method == http.MethodPost && !bytes.Contains(body, []byte("multi_ack")) { // a stand-in for Azure DevOps
+			http.Error(w, "clients must support multi-ack", http.StatusBadRequest)
+			return
+		}
+		r.Body = io.NopCloser(bytes.NewReader(body))
 		backend.ServeHTTP(w, r)
 	}))
 	server.Config.ErrorLog = log.New(io.Discard, "", 0)

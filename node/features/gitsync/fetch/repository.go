@@ -11,6 +11,7 @@ import (
 	"github.com/go-git/go-git/v5/config"
 	"github.com/go-git/go-git/v5/plumbing"
 	"github.com/go-git/go-git/v5/plumbing/object"
+	"github.com/go-git/go-git/v5/plumbing/protocol/packp/capability"
 	"github.com/go-git/go-git/v5/plumbing/storer"
 	"github.com/go-git/go-git/v5/plumbing/transport"
 	"github.com/go-git/go-git/v5/plumbing/transport/client"
@@ -80,6 +81,9 @@ func openRemote(ctx context.Context, request Request) (objectReader, plumbing.Ha
 	storage := &limitedStorage{Storage: memory.NewStorage()}
 	ca := request.Credentials[KeyCA]
 	https := &http.Client{Transport: http.DefaultTransport, CheckRedirect: stayOnServer}
+	// Azure DevOps demands multi_ack, which go-git 5.19 withholds. It lacks only the negotiation of common commits,
+	// and this fetch starts without any.
+	transport.UnsupportedCapabilities = []capability.Capability{capability.ThinPack}
 	client.InstallProtocol("https", githttp.NewClient(https))
 	remote := git.NewRemote(storage, &config.RemoteConfig{Name: git.DefaultRemoteName, URLs: []string{request.URL}})
 
