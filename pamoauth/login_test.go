@@ -21,7 +21,9 @@ import (
 func signIn(t *testing.T, c *Checker) login.GrantRequest {
 	t.Helper()
 	answers := make(chan url.Values, 1)
-	client := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { answers <- r.URL.Query() }))
+	client := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		answers <- r.URL.Query()
+	}))
 	defer client.Close()
 
 	redirectURI := client.URL + "/callback"
@@ -91,7 +93,9 @@ func standIn(t *testing.T, status int, reply map[string]any) *Checker {
 func TestExpiryFollowsExp(t *testing.T) {
 	exp := time.Now().Add(time.Hour).Unix()
 	payload := base64.RawURLEncoding.EncodeToString(fmt.Appendf(nil, `{"iat":%d,"exp":%d}`, exp-3900, exp))
-	c := standIn(t, http.StatusOK, map[string]any{"access_token": "a", "expires_in": 5000, "id_token": "e30." + payload + ".c2ln"})
+	c := standIn(t, http.StatusOK, map[string]any{
+		"access_token": "a", "expires_in": 5000, "id_token": "e30." + payload + ".c2ln",
+	})
 	grant, err := c.Grant(t.Context(), "test", login.GrantRequest{DeviceCode: "code"})
 	if err != nil || grant.Expires.Unix() != exp || grant.ExpiresInSeconds > 3600 {
 		t.Errorf("got %+v, %v", grant, err)

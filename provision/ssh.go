@@ -167,6 +167,7 @@ func connect(ctx context.Context, from *ssh.Client, h hop) (net.Conn, error) {
 // connection end together. The command's messages go to the user, as they do under ssh.
 func startProxyCommand(ctx context.Context, line string) (net.Conn, error) {
 	near, far := net.Pipe()
+	//nolint:gosec // the user's own command, with names that readSSHConfig has checked
 	command := exec.CommandContext(ctx, cmp.Or(os.Getenv("SHELL"), "/bin/sh"), "-c", "exec "+line)
 	command.Stdout = far
 	command.Stderr = os.Stderr

@@ -86,7 +86,9 @@ func newAuthority(t *testing.T) ssh.Signer {
 
 func certify(t *testing.T, authority ssh.Signer, key ssh.PublicKey, kind uint32, principal string) *ssh.Certificate {
 	t.Helper()
-	c := &ssh.Certificate{Key: key, CertType: kind, ValidPrincipals: []string{principal}, ValidBefore: ssh.CertTimeInfinity}
+	c := &ssh.Certificate{
+		Key: key, CertType: kind, ValidPrincipals: []string{principal}, ValidBefore: ssh.CertTimeInfinity,
+	}
 	if err := c.SignCert(rand.Reader, authority); err != nil {
 		t.Fatal(err)
 	}

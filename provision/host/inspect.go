@@ -52,6 +52,8 @@ func Inspect(ctx context.Context, q *Query, l *Listeners) (*Facts, error) {
 		Arch:       runtime.GOARCH,
 		Foreign:    foreignServers("/proc"),
 		Member:     readMember(ConfigPath),
+
+		LacksPgBouncer: pooler.Binary() == "",
 	}
 	f.Subnets, _ = netif.Subnets() // only for advice
 	f.LacksAddress = q.Address != "" && netif.IsForeign(q.Address)
@@ -59,7 +61,6 @@ func Inspect(ctx context.Context, q *Query, l *Listeners) (*Facts, error) {
 	f.findPostgres(ctx)
 	f.LacksLocale = !(&model.Host{Locales: control.Locales(ctx)}).HasLocale(model.DefaultLocale)
 	f.LacksUser = !succeeds(ctx, "id", postgresUser)
-	f.LacksPgBouncer = pooler.Binary() == ""
 	f.examineSoftware(ctx)
 	f.LacksExtensions = missingPackages(ctx, f.Packager, q.Extensions)
 	f.FreeBytes, err = freeBytes(q.DataDir)

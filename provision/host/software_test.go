@@ -13,16 +13,16 @@ func TestSoftwareIsCheckedBeforeAnyChange(t *testing.T) {
 		facts   Facts
 		want    string
 	}{
-		"unknown":                  {},
-		"RHEL 8":                   {facts: Facts{Software: Software{Systemd: 239}}, want: "has systemd 239"},
-		"systemd 243":              {facts: Facts{Software: Software{Systemd: 243}}},
-		"SELinux":                  {facts: Facts{Software: Software{SELinuxEnforcing: true}}, want: "SELinux is enforcing"},
-		"SELinux on a host in use": {facts: Facts{CA: "ours", Software: Software{SELinuxEnforcing: true}}},
-		"no contrib":               {facts: Facts{Software: Software{LacksAmcheck: []int{16}}}, want: "PostgreSQL 16 lacks amcheck"},
-		"witness":                  {desired: DesiredState{Witness: true}, facts: Facts{Software: Software{OfferedMajor: 14}}},
-		"Ubuntu 22.04":             {facts: Facts{Software: Software{OfferedMajor: 14}}, want: "offers PostgreSQL 14"},
-		"its pooler":               {facts: Facts{Software: Software{OfferedPgBouncer: "1.16.1"}}, want: "offers PgBouncer 1.16.1"},
-		"Debian 12":                {facts: Facts{Software: Software{OfferedMajor: 15, OfferedPgBouncer: "1.18.0"}}},
+		"unknown":      {},
+		"RHEL 8":       {facts: Facts{Software: Software{Systemd: 239}}, want: "has systemd 239"},
+		"systemd 243":  {facts: Facts{Software: Software{Systemd: 243}}},
+		"SELinux":      {facts: Facts{Software: Software{SELinuxEnforcing: true}}, want: "SELinux is enforcing"},
+		"host in use":  {facts: Facts{CA: "ours", Software: Software{SELinuxEnforcing: true}}},
+		"no contrib":   {facts: Facts{Software: Software{LacksAmcheck: []int{16}}}, want: "PostgreSQL 16 lacks amcheck"},
+		"witness":      {desired: DesiredState{Witness: true}, facts: Facts{Software: Software{OfferedMajor: 14}}},
+		"Ubuntu 22.04": {facts: Facts{Software: Software{OfferedMajor: 14}}, want: "offers PostgreSQL 14"},
+		"its pooler":   {facts: Facts{Software: Software{OfferedPgBouncer: "1.16.1"}}, want: "offers PgBouncer 1.16.1"},
+		"Debian 12":    {facts: Facts{Software: Software{OfferedMajor: 15, OfferedPgBouncer: "1.18.0"}}},
 		"PGDG to come": {
 			desired: DesiredState{PGDG: true}, facts: Facts{Software: Software{OfferedMajor: 14, OfferedPgBouncer: "1.9.0"}},
 		},
