@@ -28,7 +28,7 @@ func storedCluster(t *testing.T, name string) model.Cluster {
 	return readDetail(t, name).Cluster
 }
 
-func wantOutput(t *testing.T, out string, parts ...string) {
+func wantOutput(t testing.TB, out string, parts ...string) {
 	t.Helper()
 	for _, part := range parts {
 		if !strings.Contains(out, part) {

@@ -38,6 +38,7 @@ func BenchmarkRecoveryTime(b *testing.B) {
 		})
 	}
 	b.Run("small-tables", measureSmallTables)
+	b.Run("total-loss", func(b *testing.B) { measureTotalLoss(b, dataKinds[0], megabytes) })
 }
 
 func measureDay(b *testing.B, kind dataKind, megabytes int) {
@@ -146,6 +147,38 @@ func measureSmallTables(b *testing.B) {
 	all := readBackups(b, "bench").Backups
 	r.report("read", float64(all[len(all)-1].Read), float64(all[0].Read))
 	r.timeClone(r.mark(), "")
+}
+
+// measureTotalLoss compares pgctl system recover with a clone of the same backup.
+func measureTotalLoss(b *testing.B, kind dataKind, megabytes int) {
+	shared := testbed
+	use := func(name string, flags ...string) {
+		p := usePlayground(b, name, flags...)
+		b.Cleanup(func() {
+			testbed = shared
+			if _, err := p.remove(); err != nil {
+				b.Error(err)
+			}
+		})
+	}
+	use("lost")
+	mustRun(b, "secret", "set", "keys", "--team", "acme", "AGE_SECRET_KEY="+newAgeKey(b))
+	r := &race{b: b, rounds: 1, backupTool: backupTool{name: "bench", repository: "none"}}
+	r.apply(1)
+	r.pgdata, r.conninfo = locateFirstInstance(b, "bench")
+	kind.load(b, r.backupTool, megabytes)
+	r.repository = archiveDirOf(b, "repository")
+	r.startBackups()
+	clone := r.timeClone(r.mark(), "")
+	command := writeKit(b)
+	loseAllHosts(b)
+
+	use("new", "--no-backups")
+	r.report("recover/clone", r.timed("pgctl system recover", func() {
+		r.run(command...)
+		_, conninfo := locateFirstInstance(b, "bench")
+		commit(b, conninfo, "create table written ()")
+	}), clone)
 }
 
 // dataKind is a database and its work.

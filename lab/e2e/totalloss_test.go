@@ -140,7 +140,7 @@ func TestTotalLossTwice(t *testing.T) {
 const exactNow = `select to_char(clock_timestamp() at time zone 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.US"Z"')`
 
 // writeKit writes a recovery kit, and returns the command that recovers from it.
-func writeKit(t *testing.T) []string {
+func writeKit(t testing.TB) []string {
 	dir := t.TempDir()
 	key, err := age.GenerateX25519Identity()
 	if err == nil {
@@ -154,7 +154,7 @@ func writeKit(t *testing.T) []string {
 	return []string{"system", "recover", "--kit-file", dir + "/kit", "--identity-file", dir + "/key"}
 }
 
-func loseAllHosts(t *testing.T) {
+func loseAllHosts(t testing.TB) {
 	for _, host := range []string{"dev-1", "dev-2"} {
 		mustRun(t, "dev", "kill", host)
 	}
@@ -210,7 +210,7 @@ func writeAgeKey(t *testing.T, file string) {
 }
 
 // usePlayground starts a playground of two hosts, which the helpers use until the test has ended.
-func usePlayground(t *testing.T, name string, flags ...string) *playground {
+func usePlayground(t testing.TB, name string, flags ...string) *playground {
 	testbed = newPlayground(testbed.binary, filepath.Join(filepath.Dir(testbed.dir), name))
 	mustRun(t, append([]string{"dev", "up", "--hosts", "2"}, flags...)...)
 	return testbed

@@ -14,7 +14,7 @@ import (
 )
 
 // mustFallShort runs a command that must exit with 1 because its result is incomplete, and returns its output.
-func mustFallShort(t *testing.T, input string, args ...string) string {
+func mustFallShort(t testing.TB, input string, args ...string) string {
 	t.Helper()
 	out, err := runCLI(input, args...)
 	if exit, ok := errors.AsType[*exec.ExitError](err); !ok || exit.ExitCode() != 1 {
