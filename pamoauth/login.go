@@ -120,7 +120,9 @@ func (c *Checker) Grant(ctx context.Context, source string, request login.GrantR
 // grantOptions returns the parameters of the token request that depend on the kind of grant.
 func grantOptions(request login.GrantRequest) ([]oauth2.AuthCodeOption, error) {
 	set := oauth2.SetAuthURLParam
-	hasCode, hasDeviceCode, hasRefreshToken := request.Code != "", request.DeviceCode != "", request.RefreshToken != ""
+	hasCode := request.Code != ""
+	hasDeviceCode := request.DeviceCode != ""
+	hasRefreshToken := request.RefreshToken != ""
 	switch {
 	case hasCode && !hasDeviceCode && !hasRefreshToken:
 		if request.Verifier == "" || request.RedirectURI == "" {
@@ -207,9 +209,12 @@ func (l *loginClient) options() []oauth2.AuthCodeOption {
 
 // grantOf picks the token that Identify accepts from the provider's reply.
 func (l *loginClient) grantOf(reply *oauth2.Token, request login.GrantRequest, now time.Time) (login.Grant, error) {
-	kind, token, expires := "access_token", reply.AccessToken, reply.Expiry
+	kind := "access_token"
+	token := reply.AccessToken
+	expires := reply.Expiry
 	if l.provider.usesIDTokens() {
-		kind, expires = "id_token", time.Time{} // expires_in is not about those
+		kind = "id_token"
+		expires = time.Time{} // expires_in is not about those
 		token, _ = reply.Extra(kind).(string)
 	}
 	if request.RefreshToken != "" && token == "" { // OpenID Connect Core 1.0, section 12.2, allows that

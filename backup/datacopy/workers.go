@@ -25,7 +25,11 @@ var Workers = sync.OnceValue(func() int {
 
 // workersFor exceeds the cores to cover waits, and leaves three quarters of the available memory to others.
 func workersFor(cores int, memoryLeft int64) int {
-	const least, spare, most = 2, 8, 64
+	const (
+		least = 2
+		spare = 8
+		most  = 64
+	)
 	return max(least, min(2*cores, cores+spare, int(memoryLeft/4/WorkerMemory), most))
 }
 

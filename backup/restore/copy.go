@@ -163,7 +163,7 @@ func (c LinkStandby) Run(ctx context.Context, report func(RestoreUpdate)) error 
 	}
 	defer primary.Close()
 
-	standby := relink.Standby{Primary: primary, Slot: c.Slot, OldData: c.Seed, NewData: w.dir, Place: w.link}
+	standby := relink.Standby{Primary: primary, Slot: c.Slot, OldData: c.Seed.Dir, NewData: w.dir, Place: w.link}
 	fetched, linked, err := standby.Build(ctx)
 	report(RestoreUpdate{Summary: repository.Summary{Size: fetched + linked}, Fetched: fetched})
 	return err
@@ -171,7 +171,7 @@ func (c LinkStandby) Run(ctx context.Context, report func(RestoreUpdate)) error 
 
 // transfer runs c, so that w.dir becomes a base backup of its source.
 func (w workspace) transfer(ctx context.Context, c *datacopy.Transfer) (result RestoreUpdate, err error) {
-	c.Target = datacopy.Target{Dir: w.dir, Link: w.link, Seed: w.Seed}
+	c.Target = datacopy.Target{Dir: w.dir, Link: w.link, Seed: w.Seed.Dir}
 	keptWAL := 2 * c.Source.SegmentSize // even if the source is idle
 	c.CheckSpace = func(missing reserve.Need) error {
 		if c.Open != nil { // all blocks are shared

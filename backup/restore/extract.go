@@ -37,7 +37,7 @@ func (a *attempt) extract(ctx context.Context, b repository.Record, o extractOpt
 	files = baseFiles{dataDir: o.dataDir, partial: o.omits != nil}
 	files.ExtractResult, err = a.chooser.from.Extract(ctx, b, repository.ExtractOptions{
 		Target: &datacopy.Target{
-			Dir: o.dataDir, Link: a.link, Seed: a.Seed, UsesUpSeed: a.UsesUpSeed, HasSpool: a.spool != nil,
+			Dir: o.dataDir, Link: a.link, Seed: a.Seed.Dir, UsesUpSeed: a.Seed.Spare, HasSpool: a.spool != nil,
 			Scratch: files.partial,
 		},
 		Durable:    o.durable,

@@ -174,6 +174,7 @@ func (p Postgres) runToolWith(ctx context.Context, options, name string, args ..
 
 // recoverySettings returns what makes a config.Sandbox recover along the route.
 func (p replayer) recoverySettings() map[string]string {
+	buffers := replayBuffers(config.SharedBuffers(p.Parameters), process.Memory(os.Getpid()).LeftBytes)
 	settings := map[string]string{
 		"hot_standby":     "off",
 		"lc_messages":     "C",
@@ -182,7 +183,7 @@ func (p replayer) recoverySettings() map[string]string {
 		"wal_log_hints":   "on",
 		"wal_recycle":     "off",
 		"huge_pages":      "off", // they are set aside for the instances
-		"shared_buffers":  fmt.Sprint(replayBuffers(p.SharedBuffers, process.Memory(os.Getpid()).LeftBytes)>>10, "kB"),
+		"shared_buffers":  fmt.Sprint(buffers>>10, "kB"),
 
 		"checkpoint_completion_target": "0", // WAL is removed only at the end of a restartpoint
 	}

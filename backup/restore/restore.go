@@ -60,10 +60,10 @@ type KnownBackups struct {
 
 // Postgres describes the temporary server that replays WAL.
 type Postgres struct {
-	Bin        string            `json:"bin"`                  // directory of its programs
-	Parameters map[string]string `json:"parameters,omitempty"` // see config.DataParameters
-	// SharedBuffers is that of the cluster, in bytes. The server gets less if the host is short of memory.
-	SharedBuffers int64 `json:"sharedBuffers,omitempty"`
+	Bin string `json:"bin"` // directory of its programs
+	// Parameters has the cluster's config.DataParameters, and its shared_buffers. The server gets fewer buffers if the
+	// host is short of memory.
+	Parameters map[string]string `json:"parameters,omitempty"`
 }
 
 // Layout says where the files of an instance are, besides the job's working directory. With the zero value, all are
@@ -71,8 +71,13 @@ type Postgres struct {
 type Layout struct {
 	Incarnation model.Incarnation `json:"incarnation,omitempty"` // names its directories in tablespaces
 	WALDir      string            `json:"walDir,omitempty"`      // to which pg_wal links, if any
-	Seed        string            `json:"seed,omitempty"`        // older data that spares transfers; see datacopy.Target
-	UsesUpSeed  bool              `json:"usesUpSeed,omitempty"`  // likewise
+	Seed        Seed              `json:"seed,omitzero"`
+}
+
+// Seed is an older data directory that spares transfers; see datacopy.Target.
+type Seed struct {
+	Dir   string `json:"dir,omitempty"`   // empty if there is none
+	Spare bool   `json:"spare,omitempty"` // nothing else needs it, so its files are moved and rewritten
 }
 
 // PostRestore says how recovered data is changed for the cluster that gets it.

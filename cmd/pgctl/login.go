@@ -33,7 +33,7 @@ func loginCommand() *command {
 			caFingerprintFlag(),
 			&cli.BoolFlag{Name: "oidc", Usage: "sign in at the identity provider with a browser, instead of using a token"},
 			&cli.StringFlag{
-				Name: "flow", Usage: "sign in with this OAuth2 `FLOW`: device or code", DefaultText: "the setting oidc.flow",
+				Name: "flow", Usage: "sign in with the OAuth2 flow `device|code`", DefaultText: "the setting oidc.flow",
 			},
 		}, clientFlags()...),
 		Effect: modifies,

@@ -138,7 +138,7 @@ func (s *bootstrapSteps) copyRequest(address string, port int) restore.CopyStand
 	from := s.pg.Upstream(address, port, "pgctl-copy")
 	from.Bulk = true
 	request := restore.CopyStandby{
-		Layout:   restore.Layout{Incarnation: s.self.Incarnation, Seed: s.pg.Seed()},
+		Layout:   restore.Layout{Incarnation: s.self.Incarnation, Seed: restore.Seed{Dir: s.pg.Seed()}},
 		Conninfo: config.GoConninfo(from),
 		Slot:     s.self.Incarnation.Slot(),
 	}

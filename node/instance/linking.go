@@ -81,7 +81,7 @@ func (s *bootstrapSteps) linkOwnFiles(ctx context.Context, task *node.Task, plan
 	source := task.View.Source
 	s.secrets.prepareLogin(ctx, source.StreamAddress(), source.Port)
 	request := restore.LinkStandby(s.copyRequest(source.StreamAddress(), source.Port))
-	request.Seed = filepath.Join(s.replacedDir(plan.Standby), "pgdata")
+	request.Seed.Dir = filepath.Join(s.replacedDir(plan.Standby), "pgdata")
 	argument, err := json.Marshal(request)
 	if err != nil {
 		return err

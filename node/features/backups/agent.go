@@ -186,7 +186,7 @@ func (a *Agent) restoreRequest(
 	return restore.Restore{
 		Goal:        goal,
 		Postgres:    replayServer(&c, pg),
-		Layout:      restore.Layout{Incarnation: pg.Incarnation, Seed: pg.Seed()},
+		Layout:      restore.Layout{Incarnation: pg.Incarnation, Seed: restore.Seed{Dir: pg.Seed()}},
 		PostRestore: postRestoreFor(&c, pg),
 		Standby:     c.Spec.Standby.Enabled(),
 	}, job, err
@@ -244,11 +244,9 @@ func (a *Agent) prepareRestore(
 
 // replayServer describes the server that replays WAL for c.
 func replayServer(c *model.Cluster, pg *control.Handle) restore.Postgres {
-	return restore.Postgres{
-		Bin:           pg.Version.Bin,
-		Parameters:    config.DataParameters(c.Spec.Parameters),
-		SharedBuffers: config.SharedBuffers(c.Spec.Parameters),
-	}
+	parameters := config.DataParameters(c.Spec.Parameters)
+	parameters["shared_buffers"] = config.Value(c.Spec.Parameters, "shared_buffers")
+	return restore.Postgres{Bin: pg.Version.Bin, Parameters: parameters}
 }
 
 // postRestoreFor returns what makes recovered data that of c.

@@ -186,8 +186,7 @@ func (b *Builder) buildJob(
 	}
 
 	if vacated != "" {
-		request.Seed = vacated
-		request.UsesUpSeed = true
+		request.Seed = restore.Seed{Dir: vacated, Spare: true}
 	}
 	if pending.End != 0 && (!standby || !origin.Clone.Salvage) { // the standby of a salvage replays nothing
 		request.EndFile = pg.EndFile()

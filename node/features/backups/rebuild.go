@@ -30,7 +30,7 @@ func (a *Agent) Rebuild(
 			Archived: series.Archived,
 			Trusted:  series.Foreign.Trust(),
 		},
-		Layout: restore.Layout{Incarnation: pg.Incarnation, Seed: pg.Seed()},
+		Layout: restore.Layout{Incarnation: pg.Incarnation, Seed: restore.Seed{Dir: pg.Seed()}},
 	}
 	text, err := json.Marshal(request)
 	job.Args = append(backup.Command(request), string(text))
