@@ -185,8 +185,8 @@ func TestGuardFencesWhenDaemonHangs(t *testing.T) {
 	w := startWatcher(t, "hung")
 	old, host := primaryOf(t, "hung")
 	eventually(t, "the primary accepts writes", func() (bool, string) { return !w.lastAck(old).IsZero(), "" })
-	start := time.Now()
 	thaw := freeze(t, host)
+	start := time.Now() // not earlier: the daemon renews its lease while freeze looks for the process
 	const lease = 5 * time.Second
 	eventually(t, "another instance accepts writes", func() (bool, string) {
 		for _, i := range []string{"hung-0", "hung-1", "hung-2"} {
