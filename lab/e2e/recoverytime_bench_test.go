@@ -149,9 +149,11 @@ func measureSmallTables(b *testing.B) {
 	r.timeClone(r.mark(), "")
 }
 
-// measureTotalLoss compares pgctl system recover with a clone of the same backup.
+// measureTotalLoss compares pgctl system recover with a clone of the same backup. It must run last.
 func measureTotalLoss(b *testing.B, kind dataKind, megabytes int) {
+	b.ReportMetric(0, "ns/op")
 	shared := testbed
+	mustRun(b, "dev", "down") // the playgrounds have the same addresses
 	use := func(name string, flags ...string) {
 		p := usePlayground(b, name, flags...)
 		b.Cleanup(func() {
@@ -169,16 +171,18 @@ func measureTotalLoss(b *testing.B, kind dataKind, megabytes int) {
 	kind.load(b, r.backupTool, megabytes)
 	r.repository = archiveDirOf(b, "repository")
 	r.startBackups()
-	clone := r.timeClone(r.mark(), "")
+	r.mark()
 	command := writeKit(b)
 	loseAllHosts(b)
 
 	use("new", "--no-backups")
-	r.report("recover/clone", r.timed("pgctl system recover", func() {
+	seconds := r.timed("pgctl system recover", func() {
 		r.run(command...)
-		_, conninfo := locateFirstInstance(b, "bench")
-		commit(b, conninfo, "create table written ()")
-	}), clone)
+		r.pgdata, r.conninfo = locateFirstInstance(b, "bench")
+		commit(b, r.conninfo, "create table recovered ()")
+	})
+	r.awaitIdle()
+	r.report("recover/clone", seconds, r.timeClone(r.mark(), ""))
 }
 
 // dataKind is a database and its work.
