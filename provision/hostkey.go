@@ -1,7 +1,6 @@
 package provision
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -18,15 +17,24 @@ import (
 
 // knownAs returns the address under which a new key of h is recorded.
 func (h hop) knownAs() string {
-	if h.keyAlias != "" {
+	switch {
+	case h.keyAlias == "":
+		return h.address
+	case strings.HasPrefix(h.keyAlias, "["): // [host]:port
+		return h.keyAlias
+	default:
 		return net.JoinHostPort(h.keyAlias, "22")
 	}
-	return h.address
 }
 
 // withoutPort returns the address that known_hosts writes without a port. As in OpenSSH, its lines also vouch for
 // the host on another port.
-func (h hop) withoutPort() string { return net.JoinHostPort(cmp.Or(h.keyAlias, h.name()), "22") }
+func (h hop) withoutPort() string {
+	if h.keyAlias != "" {
+		return h.knownAs()
+	}
+	return net.JoinHostPort(h.name(), "22")
+}
 
 // lookUp checks key against the lines for address in the system's and the user's known_hosts files.
 func (h hop) lookUp(address string, key ssh.PublicKey) error {
@@ -35,14 +43,22 @@ func (h hop) lookUp(address string, key ssh.PublicKey) error {
 	if err != nil {
 		return model.Errorf(model.CodeInvalid, "cannot read known_hosts: %w", err)
 	}
-	return check(address, &net.TCPAddr{}, key)
+	err = check(address, &net.TCPAddr{}, key)
+	if revoked, ok := errors.AsType[*knownhosts.RevokedError](err); ok {
+		return model.Errorf(model.CodeRefused, "the SSH host key of %s, or its authority, is revoked in line %d of %s",
+			h.address, revoked.Revoked.Line, revoked.Revoked.Filename)
+	}
+	return err
 }
 
 // checkKnownHosts returns nil if key is known for h, or is a valid certificate of a known authority. Any other
-// certificate counts as the plain key in it. For a key that is not known, the error is a *knownhosts.KeyError that
-// lists the host's own keys.
+// certificate counts as the plain key in it, unless its authority is revoked. A revocation is CodeRefused. For a key
+// that is not known, the error is a *knownhosts.KeyError that lists the host's own keys.
 func (h hop) checkKnownHosts(key ssh.PublicKey) error {
 	if certificate, ok := key.(*ssh.Certificate); ok {
+		if err := h.lookUp(h.knownAs(), certificate.SignatureKey); err != nil && model.CodeOf(err) == model.CodeRefused {
+			return err
+		}
 		if h.lookUp(h.knownAs(), key) == nil || h.lookUp(h.withoutPort(), key) == nil {
 			return nil
 		}
@@ -134,20 +150,18 @@ func (noKey) Type() string                        { return "none" }
 func (noKey) Marshal() []byte                     { return nil }
 func (noKey) Verify([]byte, *ssh.Signature) error { return errors.New("no key") }
 
-// Host key algorithms in OpenSSH's order, so that pgctl and ssh display the same fingerprint.
-var (
-	certificateAlgorithms = []string{
-		ssh.CertAlgoED25519v01, ssh.CertAlgoECDSA256v01, ssh.CertAlgoECDSA384v01, ssh.CertAlgoECDSA521v01,
-		ssh.CertAlgoRSASHA512v01, ssh.CertAlgoRSASHA256v01,
-	}
-	plainAlgorithms = []string{
-		ssh.KeyAlgoED25519, ssh.KeyAlgoECDSA256, ssh.KeyAlgoECDSA384, ssh.KeyAlgoECDSA521,
-		ssh.KeyAlgoRSASHA512, ssh.KeyAlgoRSASHA256,
-	}
-)
+// plainAlgorithms are in OpenSSH's order, so that pgctl and ssh display the same fingerprint.
+var plainAlgorithms = []string{
+	ssh.KeyAlgoED25519, ssh.KeyAlgoECDSA256, ssh.KeyAlgoECDSA384, ssh.KeyAlgoECDSA521,
+	ssh.KeyAlgoRSASHA512, ssh.KeyAlgoRSASHA256,
+}
+
+// certificateSuffix turns the name of a plain algorithm into that of its certificates.
+const certificateSuffix = "-cert-v01@openssh.com"
 
 // hostKeyAlgorithms prefers what known_hosts can vouch for, so that the host does not present a key of another type:
-// a certificate if an authority is known, then the types of the host's known keys.
+// any certificate if an authority is known, then the types of the host's known keys. A certificate always precedes its
+// plain key, which would hide that the authority is revoked.
 func (d *Dialer) hostKeyAlgorithms(h hop) []string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -157,16 +171,24 @@ func (d *Dialer) hostKeyAlgorithms(h hop) []string {
 		known = append(h.former.knownKeys(), known...)
 	}
 
-	var certificates, own []string
+	var own []string
 	for _, want := range known {
 		switch kind := want.Key.Type(); {
 		case isAuthority(want):
-			certificates = certificateAlgorithms
 		case kind == ssh.KeyAlgoRSA:
 			own = append(own, ssh.KeyAlgoRSASHA512, ssh.KeyAlgoRSASHA256, kind)
 		default:
 			own = append(own, kind)
 		}
+	}
+
+	certified := own
+	if len(own) == 0 || slices.ContainsFunc(known, isAuthority) {
+		certified = plainAlgorithms
+	}
+	var certificates []string
+	for _, algorithm := range certified {
+		certificates = append(certificates, algorithm+certificateSuffix)
 	}
 	return slices.Concat(certificates, own, plainAlgorithms)
 }

@@ -51,6 +51,7 @@ func TestWhereSSHWorks(t *testing.T) {
 		"Match user":           {key + "Match user deploy\n Port 1", "[127.0.0.1]:PORT"},
 		"tokens in paths":      {"IdentityFile DIR/%n-%r", "[127.0.0.1]:PORT"},
 		"an alias of the key":  {key + "HostKeyAlias vault", "vault"},
+		"an alias with a port": {key + "HostKeyAlias [vault]:2222", "[vault]:2222"},
 		"a key without a port": {key, "127.0.0.1"},
 		"new keys accepted":    {key + "StrictHostKeyChecking accept-new", "other"},
 		"a path with a space":  {key + `UserKnownHostsFile "DIR/my hosts" DIR/more`, "other"},
@@ -116,6 +117,33 @@ func TestCertificates(t *testing.T) {
 		"no certificate":             startSSHD(t, dir, ofUser),
 	} {
 		if err := echo(t, d, s.route); model.CodeOf(err) != model.CodeRefused || !strings.Contains(err.Error(), "not known") {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+// OpenSSH 9.2 refuses a certificate of a revoked authority, whatever else vouches for the key in it.
+func TestRevokedAuthority(t *testing.T) {
+	dir, public := newSSHDir(t, "")
+	authority := newAuthority(t)
+	s := startSSHD(t, dir, public, func(key ssh.PublicKey) *ssh.Certificate {
+		return certify(t, authority, key, ssh.HostCert, "127.0.0.1")
+	})
+	authorityKey := string(ssh.MarshalAuthorizedKey(authority.PublicKey()))
+	config := filepath.Join(dir, "config")
+	writeFile(t, config, "StrictHostKeyChecking accept-new\nUserKnownHostsFile "+filepath.Join(dir, "known")+"\n")
+	d := &provision.Dialer{
+		ConfigFile: config, Prompter: &fakePrompter{yes: true},
+		Fingerprints: []string{ssh.FingerprintSHA256(s.key.PublicKey())},
+	}
+
+	for name, more := range map[string]string{
+		"alone":              "",
+		"still an authority": "@cert-authority * " + authorityKey,
+		"with the plain key": "127.0.0.1 " + string(ssh.MarshalAuthorizedKey(s.key.PublicKey())),
+	} {
+		writeFile(t, filepath.Join(dir, "known"), "@revoked * "+authorityKey+more)
+		if err := echo(t, d, s.route); model.CodeOf(err) != model.CodeRefused || !strings.Contains(err.Error(), "revoked") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
