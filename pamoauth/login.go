@@ -27,7 +27,6 @@ func (c *Checker) StartDeviceLogin(ctx context.Context, source string) (login.De
 	}
 	defer c.endRequest()
 
-	const hint = "oidc.client_id must be allowed the device grant and oidc.scopes; or set oidc.flow to code"
 	if client.Endpoint.DeviceAuthURL == "" {
 		return login.DeviceLogin{}, model.Errorf(model.CodeRefused, "the identity provider has no device flow").
 			WithHint("an admin can set oidc.flow to code")
@@ -38,8 +37,7 @@ func (c *Checker) StartDeviceLogin(ctx context.Context, source string) (login.De
 	}
 	reply, err := client.DeviceAuth(client.context(ctx), options...)
 	if refusal := refusalIn(err); refusal != nil {
-		return login.DeviceLogin{}, model.Errorf(model.CodeRefused, "the identity provider refuses the login: %s",
-			client.describe(refusal, "")).WithHint(hint)
+		return login.DeviceLogin{}, client.misconfigured(refusal, "")
 	}
 	if err != nil {
 		return login.DeviceLogin{}, noValidResponse(err)
@@ -88,8 +86,9 @@ func isSafeLink(link string) bool {
 
 // Grant exchanges an authorization code, a device code or a refresh token for a token that Identify accepts. A login
 // that is still pending yields a Grant without a token. Grant fails with model.CodeInvalid unless exactly one of the
-// three is given, model.CodeRefused unless [Config.OffersLogin], model.CodeUnauthorized if the login has expired or
-// was denied, and model.CodeUnavailable if the provider gives no valid answer or a rate limit is reached.
+// three is given, model.CodeRefused unless [Config.OffersLogin] and the provider accepts the client,
+// model.CodeUnauthorized if the login has expired or was denied, and model.CodeUnavailable if the provider gives no
+// valid answer or a rate limit is reached.
 func (c *Checker) Grant(ctx context.Context, source string, request login.GrantRequest) (login.Grant, error) {
 	options, err := grantOptions(request)
 	if err != nil {
@@ -104,6 +103,7 @@ func (c *Checker) Grant(ctx context.Context, source string, request login.GrantR
 	// The library's own calls for the other two grants wait between polls, or cannot send a resource.
 	reply, err := client.Exchange(client.context(ctx), request.Code, append(options, client.options()...)...)
 	refusal := refusalIn(err)
+	secret := request.Code + request.DeviceCode + request.RefreshToken
 	switch {
 	case err == nil:
 		return client.grantOf(reply, request, time.Now())
@@ -111,9 +111,11 @@ func (c *Checker) Grant(ctx context.Context, source string, request login.GrantR
 		return login.Grant{}, noValidResponse(err)
 	case refusal.ErrorCode == "authorization_pending" || refusal.ErrorCode == "slow_down":
 		return login.Grant{SlowDown: refusal.ErrorCode == "slow_down"}, nil
+	case refusal.ErrorCode == invalidClient:
+		return login.Grant{}, client.misconfigured(refusal, secret)
 	default:
 		return login.Grant{}, refused("the login has expired or was denied: the identity provider reports %s",
-			client.describe(refusal, request.Code+request.DeviceCode+request.RefreshToken))
+			client.describe(refusal, secret))
 	}
 }
 
@@ -163,11 +165,12 @@ func (c *Checker) loginClient(ctx context.Context, source string) (*loginClient,
 	client := &loginClient{oauth2.Config{ClientID: p.ClientID, Scopes: p.Scopes, Endpoint: issuer.Endpoint()}, p}
 	client.Endpoint.AuthStyle = oauth2.AuthStyleInParams // probing for the style would send a refresh token twice
 	if p.ClientSecret != "" {
-		client.ClientSecret, err = c.Secret(ctx, p.ClientSecret, ClientSecretKey)
+		secret, err := c.Secret(ctx, p.ClientSecret, ClientSecretKey)
 		if err != nil {
 			c.endRequest()
 			return nil, unavailable("%s: %w", clientSecretKey.Name, err)
 		}
+		client.ClientSecret = strings.TrimSpace(secret) // a file ends with a newline
 	}
 	return client, nil
 }
@@ -252,6 +255,19 @@ func refusalIn(err error) *oauth2.RetrieveError {
 		return nil
 	}
 	return reply
+}
+
+// invalidClient is the error of RFC 6749 for an unknown client or a wrong secret.
+const invalidClient = "invalid_client"
+
+// misconfigured returns CodeRefused for a refusal that concerns pgctl's settings, and not the person.
+func (l *loginClient) misconfigured(refusal *oauth2.RetrieveError, secret string) error {
+	hint := "oidc.client_id must be allowed the device grant and oidc.scopes; or set oidc.flow to code"
+	if refusal.ErrorCode == invalidClient {
+		hint = "an admin must check oidc.client_id, and the secret in oidc.client_secret_name"
+	}
+	return model.Errorf(model.CodeRefused, "the identity provider refuses pgctl: %s", l.describe(refusal, secret)).
+		WithHint("%s", hint)
 }
 
 // describe quotes a refusal without the secrets of its request, which a provider may echo to an anonymous caller.

@@ -44,7 +44,8 @@ func TestCodeLogin(t *testing.T) {
 	address := issuer.Start(t)
 	for client, secretName := range map[string]string{issuer.CodeClientID: "", issuer.ConfidentialID: "oidc"} {
 		c := checkerOf(Config{Issuer: address, ClientID: client, ClientSecret: secretName, Scopes: []string{"openid"}})
-		c.Secret = func(context.Context, string, string) (string, error) { return issuer.IntrospectionSecret, nil }
+		secret := issuer.IntrospectionSecret + "\n"
+		c.Secret = func(context.Context, string, string) (string, error) { return secret, nil }
 
 		_, err := c.StartDeviceLogin(t.Context(), "test")
 		if model.CodeOf(err) != model.CodeRefused || !strings.Contains(err.Error(), "not allowed for this client") {
@@ -68,6 +69,12 @@ func TestCodeLogin(t *testing.T) {
 
 		if _, err := c.StartCodeLogin(t.Context(), "test", "http://example.com/"); model.CodeOf(err) != model.CodeInvalid {
 			t.Errorf("a redirect without TLS: %v", err)
+		}
+
+		secret = "wrong"
+		_, err = c.Grant(t.Context(), "test", login.GrantRequest{RefreshToken: grant.RefreshToken})
+		if secretName != "" && !strings.Contains(model.AsError(err).Hint, "oidc.client_secret_name") {
+			t.Errorf("a wrong secret: %v", err)
 		}
 	}
 }

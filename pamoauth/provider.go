@@ -55,7 +55,7 @@ func (p *provider) discover(ctx context.Context, now time.Time) (*oidc.Provider,
 	}
 	issuer, err := oidc.NewProvider(oidc.ClientContext(ctx, p.http), p.Issuer)
 	if err != nil {
-		return nil, unavailable("OpenID Connect discovery failed: %s", excerpt(err, ""))
+		return nil, unavailable("OpenID Connect discovery failed for oidc.issuer %s: %s", p.Issuer, excerpt(err, ""))
 	}
 	p.discovered.Store(&discovery{issuer, now.Add(discoveryTTL)})
 	return issuer, nil
