@@ -47,6 +47,10 @@ func TestBadManifests(t *testing.T) {
 			good + "  patroni: {initdb: {locale: xx_XX.UTF-8}}\n",
 			[]string{"initdb.locale", "locale xx_XX.UTF-8 is not installed on dev-", "locale-gen"},
 		},
+		"locale of a parameter": { // judged for the cluster's hosts, and not by the daemon that answers
+			withPostgres(t, good, "parameters: {lc_time: xx_XX.UTF-8}"),
+			[]string{"lc_time", "locale xx_XX.UTF-8 is not installed on dev-", "locale-gen"},
+		},
 		"invalid initdb option":  {good + "  patroni: {initdb: {encoding: klingon}}\n", []string{"initdb", "klingon"}},
 		"unsupported version":    {strings.Replace(good, `"15"`, `"9"`, 1), []string{"version", "15"}},
 		"broken second document": {good + "---\nkind: postgresql\nspec: [\n", []string{"line"}},

@@ -55,11 +55,36 @@ func TestAdoptionOfAgedCluster(t *testing.T) {
 
 	p.part("release", func(p *patroniLab) {
 		p.awaitReleasable()
+		if plan := p.output("release", "shop", "--dry-run"); !strings.Contains(plan, "this stays: the data of") {
+			p.Errorf("the plan names no leftover:\n%s", plan)
+		}
 		p.inPlace(p.release)
 		p.setBackupPath(patroniDataDir)
 		p.wantAged(formerWAL)
 	})
+	p.part("what has stayed is deleted", (*patroniLab).deleteLeftovers)
 	p.part("Patroni fails over, restarts and reinitializes", (*patroniLab).exercisePatroni)
+}
+
+// deleteLeftovers checks that those of a released cluster keep their kinds, and that pgctl then holds no WAL.
+func (p *patroniLab) deleteLeftovers() {
+	var list api.Leftovers
+	p.must(harness.DecodeOutput([]byte(p.output("cluster", "leftover", "list", "-o", "json")), &list))
+	kinds := map[api.LeftoverKind]bool{}
+	for _, leftover := range list.Leftovers {
+		kinds[leftover.Kind] = true
+		p.mustRun("cluster", "leftover", "delete", leftover.ID, "--yes")
+	}
+	if !kinds[api.LeftoverReplaced] || !kinds[api.LeftoverReinitialized] || !kinds[api.LeftoverReleased] {
+		p.Errorf("got %+v", list.Leftovers)
+	}
+
+	for _, h := range p.members {
+		if left := p.on(h, "find", adoptedWAL, "-type", "f", "-size", "+1M"); left != "" {
+			p.Errorf("%s still has %s", h.Name, left)
+		}
+	}
+	p.wantAged(formerWAL)
 }
 
 // TestAdoptionAndUpgrades upgrades an adopted cluster with pg_upgrade, goes back, and upgrades it online.

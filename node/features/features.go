@@ -133,7 +133,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 		repositories.New(env), // its problem is the cause of those of backups
 
 		// These take part in plans, in this order.
-		adoption.New(env, d.API, reporter.ClusterStatus),
+		adoption.New(env, d.API, reporter.ClusterStatus, leftovers.Describe(env)),
 		classes.New(classChanges), // its values precede the defaults
 		defaults.New(),
 		teams.New(env, seriesSizes), // refuses what a team may not name, before another planner looks at it

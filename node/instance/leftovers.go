@@ -1,6 +1,7 @@
 package instance
 
 import (
+	"cmp"
 	"context"
 	"io/fs"
 	"os"
@@ -25,6 +26,9 @@ type Leftover struct {
 	Incarnation model.Incarnation  `json:"incarnation,omitempty"`
 	Diverged    *model.DivergedWAL `json:"diverged,omitempty"` // WAL in it that the primary lacks
 	Refusal     string             `json:"refusal,omitempty"`  // why it must stay
+
+	// WALDirs are on a disk for WAL, and go with Path.
+	WALDirs []string `json:"walDirs,omitempty"`
 }
 
 // Leftovers returns what this host keeps of a cluster beside the data that is assigned to it, without what the janitor
@@ -40,11 +44,14 @@ func (j *Janitor) Leftovers(cluster string) (all []Leftover, err error) {
 		switch {
 		case !ok:
 		case released && cluster == "" && !userfs.Own.Exists(filepath.Join(dir, "pgdata")):
-			all = append(all, Leftover{Kind: api.LeftoverReleased, Path: dir, Instance: local.Instance})
+			all = append(all, Leftover{
+				Kind: api.LeftoverReleased, Path: dir, Instance: local.Instance,
+				WALDirs: j.walDirs(local, "."+control.OutboxPrefix+"*"), // the rest belongs to the next owner
+			})
 		case !released && cluster == "" && j.isUnknown(state, dir, local):
 			all = append(all, Leftover{
-				Kind: api.LeftoverUnknown, Path: dir, Instance: local.Instance, Incarnation: local.Incarnation,
-				Refusal: j.reasonInUse(dir, local),
+				Kind: cmp.Or(kindByName(dir), api.LeftoverUnknown), Path: dir, WALDirs: j.walDirs(local, "*"),
+				Instance: local.Instance, Incarnation: local.Incarnation, Refusal: j.reasonInUse(dir, local),
 			})
 		case !released && model.BaseName(local.Cluster) == cluster:
 			all = append(all, j.leftoversIn(state, dir, local)...)
@@ -67,15 +74,16 @@ func (j *Janitor) leftoversIn(state *fsm.State, dir string, local ha.Local) []Le
 	found := Leftover{
 		Kind:        api.LeftoverRemoved,
 		Path:        dir,
+		WALDirs:     j.walDirs(local, "*"),
 		Instance:    local.Instance,
 		Incarnation: local.Incarnation,
 		Refusal:     j.reasonNotToDelete(state, &c, dir, local),
 	}
 	switch {
-	case c.WasReplaced(local.Incarnation) || strings.HasSuffix(dir, model.ReplacedSuffix):
+	case c.WasReplaced(local.Incarnation):
 		found.Kind = api.LeftoverReplaced
-	case strings.Contains(filepath.Base(dir), retiredInfix):
-		found.Kind = api.LeftoverReinitialized
+	case kindByName(dir) != "":
+		found.Kind = kindByName(dir)
 	case assigned.Host == j.Deps.Host:
 		return nil // the next incarnation is about to rename it
 	}
@@ -86,6 +94,30 @@ func (j *Janitor) leftoversIn(state *fsm.State, dir string, local ha.Local) []Le
 		}
 	}
 	return []Leftover{found}
+}
+
+// kindByName returns why the directory of an incarnation was renamed, or "" if it was not.
+func kindByName(dir string) api.LeftoverKind {
+	switch {
+	case strings.HasSuffix(dir, model.ReplacedSuffix):
+		return api.LeftoverReplaced
+	case strings.Contains(filepath.Base(dir), retiredInfix):
+		return api.LeftoverReinitialized
+	}
+	return ""
+}
+
+// walDirs returns the directories on an incarnation's disk for WAL whose names continue with a glob pattern.
+func (j *Janitor) walDirs(local ha.Local, pattern string) []string {
+	walRoot, _ := j.Deps.Disks.linkedRoot(local.Instance, model.WALVolume) // a missing disk has nothing to list
+	if walRoot == "" {
+		return nil
+	}
+	pg := control.Handle{
+		Options: control.Options{WALRoot: walRoot, Name: local.Instance, Incarnation: local.Incarnation},
+	}
+	dirs, _ := userfs.Own.Glob(pg.WALDir() + pattern)
+	return dirs
 }
 
 // keptWAL returns the WAL that an assigned incarnation has set aside.
@@ -146,6 +178,9 @@ func (j *Janitor) RemoveLeftover(ctx context.Context, l Leftover) error {
 	if l.Refusal != "" {
 		return model.Errorf(model.CodeRefused, "%s", l.Refusal)
 	}
+	if l.Kind == api.LeftoverReleased {
+		return j.removeReleased(l)
+	}
 	if l.Incarnation == "" {
 		return userfs.Own.RemoveAll(l.Path)
 	}
@@ -156,6 +191,17 @@ func (j *Janitor) RemoveLeftover(ctx context.Context, l Leftover) error {
 		return model.Errorf(model.CodeRefused, "an undo or a rollback could still return to it")
 	}
 	return j.removeDir(ctx, l.Path, ha.Local{Instance: l.Instance, Incarnation: l.Incarnation})
+}
+
+// removeReleased deletes the WAL first, since only Path makes it a leftover.
+func (j *Janitor) removeReleased(l Leftover) error {
+	for _, dir := range append(slices.Clone(l.WALDirs), l.Path) {
+		if err := userfs.Own.RemoveAll(dir); err != nil {
+			return err
+		}
+	}
+	j.Deps.Disks.RemoveIfEmpty(filepath.Dir(l.Path))
+	return nil
 }
 
 // FileBytes returns the total size of the files below dirs that can be read.

@@ -22,8 +22,9 @@ import (
 
 type handlers struct {
 	feature.Env
-	examiner *preflight.Examiner
-	restAPI  http.Handler
+	examiner  *preflight.Examiner
+	restAPI   http.Handler
+	leftovers LeftoversFunc
 }
 
 // routes are for admins, since both act on the hosts as root.

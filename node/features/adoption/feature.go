@@ -5,6 +5,7 @@
 package adoption
 
 import (
+	"context"
 	"net/http"
 
 	"github.com/pgctl/pgctl/api"
@@ -20,9 +21,12 @@ import (
 // StatusFunc returns the status of a cluster.
 type StatusFunc func(*fsm.State, *model.Cluster) api.ClusterStatus
 
+// LeftoversFunc describes the data that the hosts have set aside for a cluster, in a line each.
+type LeftoversFunc func(context.Context, *fsm.State, *model.Cluster) []string
+
 // New returns the feature. It creates clusters through restAPI, so that they are planned like any other.
-func New(env feature.Env, restAPI http.Handler, status StatusFunc) feature.Feature {
-	h := handlers{Env: env, examiner: preflight.New(env), restAPI: restAPI}
+func New(env feature.Env, restAPI http.Handler, status StatusFunc, leftovers LeftoversFunc) feature.Feature {
+	h := handlers{Env: env, examiner: preflight.New(env), restAPI: restAPI, leftovers: leftovers}
 	planner := feature.Planner{
 		Complete: []feature.Step{addFormerOwner},
 		Review:   []feature.ReviewFunc{notePlanned, warnOfUpgrade},

@@ -44,6 +44,7 @@ func (h handlers) release(w http.ResponseWriter, r *http.Request, request api.Re
 		plan.Refusals = refusals
 		plan.Warnings = append(plan.Warnings, warnings...)
 	}
+	plan.Warnings = append(plan.Warnings, whatStays(h.leftovers(ctx, view.State, c))...)
 	if err := view.State.Admit(model.Operation{Cluster: name, Kind: model.OpRelease}); err != nil {
 		plan.Refusals = append(plan.Refusals, model.Message(err))
 	}
@@ -111,6 +112,15 @@ func planRelease(
 		plan.Members = slices.Insert(plan.Members, at, m)
 	}
 	return plan
+}
+
+// whatStays returns the warnings about the leftovers of a cluster that is released.
+func whatStays(leftovers []string) (warnings []string) {
+	for _, leftover := range leftovers {
+		warnings = append(warnings, "this stays: "+leftover)
+	}
+	return append(warnings, "the instances' logs stay; pgctl cluster leftover list without a name then shows all that "+
+		"has stayed, and pgctl cluster leftover delete frees its space")
 }
 
 // obstacles returns why a cluster cannot be released at all.

@@ -95,13 +95,19 @@ func (h *handlers) collect(r *http.Request, consistent bool) (*inventory, error)
 		v.live = h.env.LiveStatus(name)
 	}
 
-	ctx, cancel := context.WithTimeout(r.Context(), listTimeout)
+	v.askHosts(r.Context(), h.env.Peers, view.State)
+	return v, nil
+}
+
+// askHosts fills in what the hosts keep of v.cluster, and which of them do not answer.
+func (v *inventory) askHosts(ctx context.Context, peers *peer.Client, state *fsm.State) {
+	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
-	hosts := slices.Collect(view.State.Hosts())
+	hosts := slices.Collect(state.Hosts())
 	answers := make([][]directory, len(hosts))
 	failures := make([]error, len(hosts))
 	service.Each(hosts, func(n int, host model.Host) {
-		failures[n] = h.env.Peers.CallIdempotent(ctx, host.API, methodList, request{Cluster: name}, &answers[n])
+		failures[n] = peers.CallIdempotent(ctx, host.API, methodList, request{Cluster: v.cluster.Name}, &answers[n])
 	})
 
 	for n, host := range hosts {
@@ -113,7 +119,15 @@ func (h *handlers) collect(r *http.Request, consistent bool) (*inventory, error)
 			v.found = append(v.found, d)
 		}
 	}
-	return v, nil
+}
+
+// Describe returns a function that gives a line for each leftover of a cluster, and for each host that does not answer.
+func Describe(env feature.Env) func(context.Context, *fsm.State, *model.Cluster) []string {
+	return func(ctx context.Context, state *fsm.State, c *model.Cluster) []string {
+		v := &inventory{cluster: *c}
+		v.askHosts(ctx, env.Peers, state)
+		return v.lines()
+	}
 }
 
 func (h *handlers) list(w http.ResponseWriter, r *http.Request) error {

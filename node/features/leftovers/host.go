@@ -72,7 +72,7 @@ func (h *handlers) listLocal(ctx context.Context, _ string, in request) ([]direc
 	}
 
 	for n, d := range all {
-		if size := instance.FileBytes(ctx, []string{d.Path}); ctx.Err() == nil {
+		if size := instance.FileBytes(ctx, append([]string{d.Path}, d.WALDirs...)); ctx.Err() == nil {
 			all[n].Bytes = size
 		}
 	}

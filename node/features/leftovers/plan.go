@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pgctl/pgctl/api"
@@ -41,6 +42,25 @@ func (v *inventory) plans() (all []plan) {
 		if !v.cluster.WasReplaced(d.Incarnation) || v.cluster.WasDiscarded(d.Incarnation) {
 			all = append(all, v.planDirectory(d))
 		}
+	}
+	return all
+}
+
+// lines describes each leftover with its hosts and size, and then the silent hosts.
+func (v *inventory) lines() (all []string) {
+	for _, p := range v.plans() {
+		var places []string
+		for _, d := range p.Directories {
+			if d.Bytes == 0 { // not counted
+				places = append(places, d.Host)
+			} else {
+				places = append(places, fmt.Sprintf("%s (%s)", d.Host, model.FormatBytes(d.Bytes)))
+			}
+		}
+		all = append(all, p.Description+", on "+strings.Join(places, ", "))
+	}
+	for _, host := range v.silent {
+		all = append(all, "whatever is on "+host+", which does not answer")
 	}
 	return all
 }
@@ -94,7 +114,8 @@ func (v *inventory) planDirectory(d directory) (p plan) {
 	p.Directories = []api.LeftoverDir{d.public()}
 	p.Effect = "whatever exists only there is gone for good"
 	p.Refusal = d.Refusal
-	if (d.Incarnation != "" && d.Kind != api.LeftoverUnknown) || d.Kind == api.LeftoverOrphanedWAL {
+	hasCluster := v.cluster.Name != ""
+	if (d.Incarnation != "" && hasCluster) || d.Kind == api.LeftoverOrphanedWAL {
 		p.Refusal = cmp.Or(d.Refusal, v.doubt(), v.copying(d.Instance))
 	}
 
@@ -112,11 +133,14 @@ func (v *inventory) planDirectory(d directory) (p plan) {
 	case api.LeftoverReleased:
 		p.Description = "the logs of " + d.Instance + " from before its release"
 	case api.LeftoverUnknown:
-		p.Description = "the data of " + d.Instance + ", whose cluster the store does not know"
+		p.Description = "the data of " + d.Instance
 	case api.LeftoverRaft:
 		p.Description = "the Raft data from the time when " + d.Host + " was a server"
 	}
 
+	if d.Incarnation != "" && !hasCluster {
+		p.Description += ", whose cluster the store does not know"
+	}
 	if w := d.Diverged; w != nil && w.Commits > 0 {
 		p.Description += fmt.Sprintf(" (commits that the primary lacks: %d)", w.Commits)
 		p.Effect = fmt.Sprintf("the commits from %s to %s of timeline %d can no longer be examined", w.From, w.To, w.Timeline)
