@@ -22,7 +22,7 @@ type LeftoverDir struct {
 	Host     string `json:"host"`
 	Instance string `json:"instance,omitempty"`
 	Path     string `json:"path,omitempty"`  // absent if the host did not answer
-	Bytes    int64  `json:"bytes,omitempty"` // of the files below Path and its WAL; absent if they were not counted in time
+	Bytes    int64  `json:"bytes,omitempty"` // of the files below Path and its WAL; absent if not counted in time
 }
 
 // LeftoverKind tells why a Leftover was kept.

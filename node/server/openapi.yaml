@@ -5504,7 +5504,7 @@ components:
         host: {type: string}
         instance: {type: string}
         path: {type: string, description: absent if the host did not answer}
-        bytes: {type: integer, description: of the files below `path` and its WAL; absent if they were not counted in time}
+        bytes: {type: integer, description: of the files below `path` and its WAL; absent if not counted in time}
     Leftovers:
       type: object
       description: Leftovers is the response to GET /v1/clusters/{name}/leftovers and GET /v1/leftovers.
