@@ -166,7 +166,8 @@ func TestRestoreTakesDamagedBackupAfterGap(t *testing.T) {
 	}
 
 	var newest model.BaseBackup
-	eventually(t, "a backup follows the gap", func() (bool, string) {
+	// A file that was already verified is missed only by the next full check, which is due after 20 times its duration.
+	eventuallyWithin(t, 3*waitTimeout, "a backup follows the gap", func() (bool, string) {
 		list := s.backups()
 		newest = list.Backups[len(list.Backups)-1]
 		return newest.Damage != "" && len(list.Gaps) == 1, toJSON(list)

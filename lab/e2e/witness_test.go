@@ -68,13 +68,14 @@ func (s *backupStory) writeAsCopy(promote bool) {
 	}
 }
 
-// awaitQuietWAL waits until the primary has written nothing for longer than a maxDataLoss of 5 s.
+// awaitQuietWAL waits until the primary will write nothing more. The background writer of PostgreSQL 15 logs the
+// running transactions up to 15 s after the last write, and may sleep for 10 s before it looks.
 func (s *backupStory) awaitQuietWAL() {
 	s.t.Helper()
 	position := func() string { return s.query(s.superuser(s.name), "pg_current_wal_insert_lsn()") }
-	eventually(s.t, "the primary writes no WAL", func() (bool, string) {
+	eventuallyWithin(s.t, 2*waitTimeout, "the primary writes no WAL", func() (bool, string) {
 		before := position()
-		time.Sleep(6 * time.Second)
+		time.Sleep(26 * time.Second)
 		after := position()
 		return after == before, "from " + before + " to " + after
 	})
