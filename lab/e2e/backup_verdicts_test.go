@@ -166,7 +166,7 @@ func TestRestoreTakesDamagedBackupAfterGap(t *testing.T) {
 	}
 
 	var newest model.BaseBackup
-	// A file that was already verified is missed only by the next full check, which is due after 20 times its duration.
+	// Only a full check finds the loss of a verified file, and the next is due after 20 times the duration of the last.
 	eventuallyWithin(t, 3*waitTimeout, "a backup follows the gap", func() (bool, string) {
 		list := s.backups()
 		newest = list.Backups[len(list.Backups)-1]
