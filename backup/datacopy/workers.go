@@ -35,15 +35,16 @@ func workersFor(cores int, memoryLeft int64) int {
 
 // Each calls work for 0 to n-1, Workers at a time and roughly in order. It stops at the first error and returns it.
 func Each(ctx context.Context, n int, work func(ctx context.Context, i int) error) error {
-	return each(ctx, Workers(), n, work)
+	return EachWith(ctx, Workers(), n, work)
 }
 
 // EachRequest is like Each for work that mostly waits, and needs little memory.
 func EachRequest(ctx context.Context, n int, work func(ctx context.Context, i int) error) error {
-	return each(ctx, requests, n, work)
+	return EachWith(ctx, requests, n, work)
 }
 
-func each(ctx context.Context, atOnce, n int, work func(ctx context.Context, i int) error) error {
+// EachWith is like Each with another number of calls at a time.
+func EachWith(ctx context.Context, atOnce, n int, work func(ctx context.Context, i int) error) error {
 	group, working := errgroup.WithContext(ctx)
 	group.SetLimit(atOnce)
 	for i := 0; i < n && working.Err() == nil; i++ {

@@ -71,8 +71,9 @@ func (p Pair) Extract(ctx context.Context, b Record, options ExtractOptions) (re
 		return result, err
 	}
 
-	order := interleaved(b.Parts, datacopy.Workers())
-	err = datacopy.Each(ctx, b.Parts, func(ctx context.Context, n int) error {
+	workers := p.Repository.Spread() * datacopy.Workers()
+	order := interleaved(b.Parts, workers)
+	err = datacopy.EachWith(ctx, workers, b.Parts, func(ctx context.Context, n int) error {
 		part, err := e.takePart(b, order[n])
 		if err != nil {
 			return err
@@ -139,6 +140,7 @@ func (e *extractor) readIndex(ctx context.Context, b Record) (files []datacopy.E
 		for _, extent := range part.Extents {
 			parts[n] = append(parts[n], extent.Extent)
 		}
+		e.shared.announce(part.Packs)
 		if size.Add(part.memory()) <= keptIndex {
 			e.parts[n] = &part
 		}
@@ -169,6 +171,8 @@ func (e *extractor) takePart(b Record, n int) (indexPart, error) {
 }
 
 func (e *extractor) extractPart(ctx context.Context, part indexPart) error {
+	defer e.shared.release(part.Packs)
+
 	needed := make([][]place, len(part.Packs))
 	for _, extent := range part.Extents {
 		if extent.End() > e.sizes[extent.Path] {

@@ -20,14 +20,14 @@ const maxLostBlocks = 1 << 18
 // fetcher reads the blocks of a backup, and sets aside those that are bad. It is safe for concurrent use.
 type fetcher struct {
 	repository *Repository
+	shared     sharedPacks
 
 	mu      sync.Mutex
 	lacking []place
 	reasons map[string]string // why their packs are bad, by name
 }
 
-// A worker reads this far ahead. With a near repository the packs wait for the worker, and with a distant one they are
-// all on their way.
+// A worker reads this far ahead.
 const (
 	packsAhead = 16
 	bytesAhead = 16 << 20
@@ -49,7 +49,7 @@ func (f *fetcher) fetch(ctx context.Context, packs []pack, needed [][]place, wri
 		for ; started < min(len(reads), n+packsAhead) && ahead < bytesAhead; started++ {
 			next := reads[started]
 			ahead += next.memory()
-			loads[started].Go(func() { next.load(f.repository) })
+			loads[started].Go(func() { f.shared.load(f.repository, next) })
 		}
 		loads[n].Wait()
 		ahead -= read.memory()

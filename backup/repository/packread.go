@@ -58,19 +58,29 @@ func (p *packRead) memory() int64 {
 	return int64(len(p.places)) * datacopy.BlockSize
 }
 
+// ownBuffer returns room for the whole pack, outside the pool.
+func (p *packRead) ownBuffer() *bytes.Buffer {
+	return bytes.NewBuffer(make([]byte, 0, p.memory()+bytes.MinRead))
+}
+
 // load fetches and decrypts the frames.
 func (p *packRead) load(r *Repository) {
-	if p.isWhole() {
-		p.err = p.loadWhole(r)
-	} else {
+	switch {
+	case !p.isWhole():
 		p.err = p.loadRanges(r)
+	case p.memory() > partSize/2:
+		p.buffer = newBuffer()
+		p.frames, p.err = r.openPack(p.pack, p.buffer)
+	default:
+		p.frames, p.err = r.openPack(p.pack, p.ownBuffer())
 	}
 }
 
-func (p *packRead) loadWhole(r *Repository) error {
+// openPack fetches a whole pack, and decrypts it into frames.
+func (r *Repository) openPack(p pack, frames *bytes.Buffer) (io.ReaderAt, error) {
 	f, err := r.objects.Get(p.name())
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer f.Close()
 
@@ -79,26 +89,17 @@ func (p *packRead) loadWhole(r *Repository) error {
 	if p.Encrypted {
 		plain, err = age.Decrypt(stored, r.keysFor(p.name())...)
 	}
-
-	var frames *bytes.Buffer
-	if p.memory() > partSize/2 {
-		p.buffer = newBuffer()
-		frames = p.buffer
-	} else {
-		frames = bytes.NewBuffer(make([]byte, 0, p.memory()+bytes.MinRead))
-	}
 	if err == nil {
 		_, err = frames.ReadFrom(plain)
 	}
 
 	switch {
 	case stored.err != nil:
-		return fmt.Errorf("read %s: %w", p.name(), stored.err)
+		return nil, fmt.Errorf("read %s: %w", p.name(), stored.err)
 	case err != nil:
-		return unopened(p.name(), err)
+		return nil, unopened(p.name(), err)
 	}
-	p.frames = bytes.NewReader(frames.Bytes())
-	return nil
+	return bytes.NewReader(frames.Bytes()), nil
 }
 
 func (p *packRead) loadRanges(r *Repository) (err error) {

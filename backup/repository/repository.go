@@ -39,6 +39,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"filippo.io/age"
 	"github.com/klauspost/compress/zstd"
@@ -94,6 +95,7 @@ type Repository struct {
 	keys     []key              // the first encrypts
 	lenient  bool               // accepts files that are not encrypted despite keys
 	written  atomic.Int64       // bytes stored
+	latency  latency            // of Get
 	keepWAL  model.LSN          // see Expire.KeepWAL
 	restores []model.Hold       // see Expire.Restores
 	gaps     []model.ArchiveGap // see Expire.Gaps
@@ -346,6 +348,7 @@ func (r *Repository) write(name string, plain []byte) error {
 
 // Get implements archive.Store. It verifies the whole file before it returns.
 func (r *Repository) Get(name string) (io.ReadCloser, error) {
+	asked := time.Now()
 	stored, err := r.objects.Get(name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, r.marker.explainAbsence(err)
@@ -353,6 +356,8 @@ func (r *Repository) Get(name string) (io.ReadCloser, error) {
 	if err != nil {
 		return nil, err
 	}
+	r.latency.observe(time.Since(asked))
+
 	raw := newBuffer()
 	defer buffers.Put(raw)
 	_, err = raw.ReadFrom(io.LimitReader(stored, 2*maxFileSize))

@@ -152,7 +152,7 @@ func (c *chooser) resolve(ctx context.Context, r route, room int64) (archive.Sto
 	if c.keepsNoWAL {
 		room = 0
 	}
-	getNext := c.spool.reader(r.wal, r.backup.Start, max(listed, r.backup.End), room)
+	getNext := c.spool.reader(r, r.backup.Start, max(listed, r.backup.End), room)
 	r.wal.Store = watchedStore{Store: store, get: func(name string) (io.ReadCloser, error) {
 		if err := ctx.Err(); err != nil {
 			return nil, err

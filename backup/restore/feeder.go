@@ -28,7 +28,7 @@ func startFeeder(s *spool, r route, from model.LSN, room int64) *feeder {
 	}
 
 	size := r.wal.SegmentSize
-	f.ahead = min(max(window(size), model.LSN(2*size)), model.LSN(room-room%size))
+	f.ahead = min(max(r.window(), model.LSN(2*size)), model.LSN(room-room%size))
 	f.next = from - from%model.LSN(size)
 	f.provided = f.next
 	f.provide()

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// segmentsAhead and bytesAhead limit what is fetched at once.
+	// segmentsAhead and bytesAhead limit what is fetched at once from a near repository.
 	segmentsAhead = 16
 	bytesAhead    = 48 << 20
 
@@ -121,9 +121,10 @@ func (s *spool) take(store archive.Store, key string) (io.ReadCloser, error) {
 	return store.Get(key)
 }
 
-// window returns how far ahead segments of a size are fetched.
-func window(segmentSize int64) model.LSN {
-	return model.LSN(min(max(bytesAhead/segmentSize, 1), segmentsAhead) * segmentSize)
+// window returns how far ahead the segments of a route are fetched.
+func (r route) window() model.LSN {
+	segments := min(max(bytesAhead/r.wal.SegmentSize, 1), segmentsAhead) * int64(r.from.Repository.Spread())
+	return model.LSN(segments * r.wal.SegmentSize)
 }
 
 // fetch is a call of archive.Store.Get in the background. Its results are valid after Wait.
@@ -133,9 +134,11 @@ type fetch struct {
 	err  error
 }
 
-// reader returns a Get for verifying the segments of w between two LSNs, in order. It fetches ahead, and keeps up to
+// reader returns a Get for verifying the segments of r between two LSNs, in order. It fetches ahead, and keeps up to
 // room bytes in the spool.
-func (s *spool) reader(w archive.WAL, from, to model.LSN, room int64) func(key string) (io.ReadCloser, error) {
+func (s *spool) reader(r route, from, to model.LSN, room int64) func(key string) (io.ReadCloser, error) {
+	w := r.wal
+	window := r.window()
 	size := model.LSN(w.SegmentSize)
 	next := from - from%size
 	fetches := map[model.LSN]*fetch{}
@@ -155,7 +158,7 @@ func (s *spool) reader(w archive.WAL, from, to model.LSN, room int64) func(key s
 		if key != w.Key(next) || next >= to {
 			return w.Store.Get(key)
 		}
-		for at := next; at < min(to, next+window(w.SegmentSize)); at += size {
+		for at := next; at < min(to, next+window); at += size {
 			if fetches[at] == nil {
 				start(at)
 			}

@@ -50,6 +50,7 @@ func newSpoolStory(t *testing.T) *spoolStory {
 	s := &spoolStory{T: t, store: &countingStore{gets: map[string]int{}}, dir: t.TempDir()}
 	key := must(age.GenerateX25519Identity()).String()
 	s.store.Repository = must(repository.Open(repository.Access{URL: t.TempDir(), Identities: key}, "shop/1"))
+	s.from.Repository = s.store.Repository
 	s.spool = newSpool(filepath.Join(s.dir, "spool"))
 	t.Cleanup(func() { check(t, s.spool.close()) })
 	history := model.TimelineHistory{{Timeline: 1, End: archive.OpenEnded}}
@@ -64,7 +65,7 @@ func newSpoolStory(t *testing.T) *spoolStory {
 func (s *spoolStory) name(n int) string { return s.wal.Segment(model.LSN(1+n) * spooledSize) }
 
 func (s *spoolStory) verify(room int64) {
-	get := s.spool.reader(s.wal, spooledSize, s.stop.End, room)
+	get := s.spool.reader(s.route, spooledSize, s.stop.End, room)
 	for n := range spooledSegments {
 		f := must(get(archive.Key(s.name(n))))
 		if got := string(must(io.ReadAll(f))); got != s.name(n) {

@@ -132,6 +132,10 @@ func measureDistantS3(b *testing.B, kind dataKind, megabytes int) {
 		s3.service.ServeHTTP(w, request)
 	})
 	r.report("distant", r.timeClone(lsn, ""), near)
+
+	s3.inject("", "", s3.service.ServeHTTP)
+	r.run("backup", "create", "bench", "--full")
+	r.report("chain/full", near, r.timeClone(r.mark(), ""))
 }
 
 func measureSmallTables(b *testing.B) {
