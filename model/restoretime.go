@@ -81,7 +81,7 @@ func (t RestoreTiming) With(drill RestoreTiming) RestoreTiming {
 	t.Size = drill.Size
 	t.Data = drill.Data
 	if drill.WAL.usualReplay() < leastReplay {
-		explained := time.Duration(t.walSeconds(drill.WAL) * float64(time.Second))
+		explained := time.Duration(t.walSeconds(drill.Size, drill.WAL) * float64(time.Second))
 		t.Fixed += max(0, drill.Verify+drill.Replay-explained)
 		return t
 	}
@@ -95,12 +95,30 @@ func (t RestoreTiming) With(drill RestoreTiming) RestoreTiming {
 
 func (t RestoreTiming) hasWAL() bool { return t.WAL.usualVerify() > 0 && t.WAL.usualReplay() > 0 }
 
-func (t RestoreTiming) walSeconds(a WALAmount) float64 {
+// walSeconds returns the time for verifying a, and replaying it onto size bytes of data.
+func (t RestoreTiming) walSeconds(size int64, a WALAmount) float64 {
 	if !t.hasWAL() {
-		slowness := max(0, t.secondsPerByte()-usualDataByte) // a slow repository or disk delays WAL as it does data
-		return a.usualVerify() + a.usualReplay() + slowness*float64(a.Bytes)
+		return t.unmeasuredWALSeconds(size, a)
 	}
 	return t.Verify.Seconds()*a.usualVerify()/t.WAL.usualVerify() + t.Replay.Seconds()*a.usualReplay()/t.WAL.usualReplay()
+}
+
+const (
+	// slowestHost is the factor up to which slow data is blamed on the host, which then replays more slowly too. The
+	// rest is blamed on the repository, which only delivers the WAL more slowly.
+	slowestHost = 2.5
+	// Replay takes longer by up to the share evictionCost as the data outgrows its buffers, and by half of that share at
+	// evictionSize bytes.
+	evictionCost = 0.4
+	evictionSize = 2 << 30
+)
+
+// unmeasuredWALSeconds is walSeconds from the usual rates, and from how fast a drill has restored data.
+func (t RestoreTiming) unmeasuredWALSeconds(size int64, a WALAmount) float64 {
+	host := min(max(1, t.secondsPerByte()/usualDataByte), slowestHost)
+	repository := max(0, t.secondsPerByte()-host*usualDataByte)
+	evictions := 1 + evictionCost*float64(size)/float64(size+evictionSize)
+	return host*(a.usualVerify()+evictions*a.usualReplay()) + repository*float64(a.Bytes)
 }
 
 // secondsPerByte returns the rate for data. The less a drill has restored, the closer it is to the usual one.
@@ -118,7 +136,7 @@ func (t RestoreTiming) baseSeconds(size int64) float64 {
 // Predict returns how long it takes to restore a backup of size bytes, and to replay wal.
 func (t RestoreTiming) Predict(size int64, wal WALAmount) RestoreTime {
 	p := RestoreTime{BaseSeconds: t.baseSeconds(size)}
-	p.Seconds = p.BaseSeconds + t.walSeconds(wal)
+	p.Seconds = p.BaseSeconds + t.walSeconds(size, wal)
 
 	needsWALRate := wal.usualReplay() > 2*leastReplay && p.WALSeconds() > p.Seconds/4
 	p.Measured = t.Covers(size) && (t.hasWAL() || !needsWALRate)
