@@ -36,6 +36,7 @@ func (r Route) Or(other Route) Route {
 // hop holds the resolved SSH settings of a jump host or the target. Paths are expanded.
 type hop struct {
 	user, address string
+	configFile    string // for ssh -F; empty for the usual files
 	command       string // ProxyCommand, for the shell; empty for a TCP connection
 
 	keys         []string // key files, private or public
@@ -61,6 +62,15 @@ func (h hop) port() string {
 	return port
 }
 
+// sshCommand returns the command with which a person can try the same login.
+func (h hop) sshCommand() string {
+	command := "ssh"
+	if h.configFile != "" {
+		command += " -F " + h.configFile
+	}
+	return command + " -p " + h.port() + " " + h.user + "@" + h.name()
+}
+
 const maxHops = 8
 
 // resolve applies the SSH configuration to r and returns the jump hosts followed by the target.
@@ -74,6 +84,7 @@ func (d *Dialer) resolve(ctx context.Context, r Route, depth int) ([]hop, error)
 	target := hop{
 		user:             config.value("user"),
 		address:          net.JoinHostPort(config.value("hostname"), config.value("port")),
+		configFile:       d.ConfigFile,
 		command:          config.expandTokens(config.value("proxycommand")),
 		keys:             config.paths("identityfile"),
 		certificates:     config.paths("certificatefile"),

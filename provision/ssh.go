@@ -141,8 +141,8 @@ func (d *Dialer) dialHop(ctx context.Context, from *ssh.Client, h hop) (*ssh.Cli
 		err = known
 	} else if strings.Contains(err.Error(), "unable to authenticate") {
 		err = model.Errorf(model.CodeUnauthorized, "SSH authentication failed for %s at %s", h.user, h.address).
-			WithHint("check that `ssh -p %s %s@%s` works, or use --ask-password; without a terminal, "+
-				"a key with a passphrase must be in ssh-agent", h.port(), h.user, h.name())
+			WithHint("check that `%s` works, or use --ask-password; without a terminal, "+
+				"a key with a passphrase must be in ssh-agent", h.sshCommand())
 	} else {
 		err = model.Errorf(model.CodeUnavailable, "SSH handshake with %s failed: %w", h.address, err)
 	}

@@ -4,12 +4,14 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"sync"
 	"testing"
 
 	"github.com/pgctl/pgctl/api"
+	"github.com/pgctl/pgctl/system/selinux"
 )
 
 // TestVirtualMachines runs what containers cannot show, on machines with kernels and disks of their own. Every step
@@ -33,6 +35,7 @@ func TestVirtualMachines(t *testing.T) {
 		{"lvm", machines.checkLVM},
 		{"reboot", machines.checkReboot},
 		{"nfs", machines.checkNFS},
+		{"selinux", machines.checkSELinux},
 	} {
 		passed := t.Run(step.name, func(t *testing.T) {
 			m := newMachines(t, binary)
@@ -260,4 +263,22 @@ func (m machines) checkNFS() {
 		m.Errorf("the restored cluster lacks the acknowledged rows %v (%v)", missing, err)
 	}
 	m.mustRun("delete", "copy", "--confirm", "copy", "--keep", "1s")
+}
+
+// checkSELinux looks back on the steps since the last boot.
+func (m machines) checkSELinux() {
+	if os.Getenv("SELINUX") != "enforcing" {
+		m.Skip("needs SELINUX=enforcing")
+	}
+	if doctor, _ := m.run("doctor"); !regexp.MustCompile(`(?m)^ok +software `).MatchString(doctor) {
+		m.Errorf("the trials have failed:\n%s", doctor)
+	}
+
+	for _, name := range machineNames {
+		const script = `getenforce; ps -C pgctl,postgres -o label= | sort -u
+			journalctl -b -o cat | grep 'avc: *denied' | grep -E 'pgctl|postgres' || true`
+		if found := m.shell(name, script); found != "Enforcing\n"+selinux.Context+"\n" {
+			m.Errorf("the mode, the contexts and the denials of %s are:\n%s", name, found)
+		}
+	}
 }

@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"slices"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -199,7 +200,7 @@ func (b *Backend) Deps() backend.Deps {
 		Peers:      peers,
 		HostStatus: heartbeats{b}.Hosts,
 		LiveStatus: b.LiveStatus,
-		Postgres:   feature.Postgres{Locate: locateNothing},
+		Postgres:   feature.Postgres{Locate: locateNothing, Credential: runNothing},
 	}
 	all := features.All(env, features.Daemon{
 		Raft:         b.Store,
@@ -254,4 +255,8 @@ func (b *Backend) members() (all []raftstore.ServerInfo, err error) {
 
 func locateNothing(i model.Instance, _ model.Cluster) (*control.Handle, error) {
 	return nil, model.Errorf(model.CodeUnavailable, "instance %s has no data directory", i.Name)
+}
+
+func runNothing(model.OSUser) (*syscall.Credential, error) {
+	return nil, model.Errorf(model.CodeUnavailable, "this host runs no programs")
 }

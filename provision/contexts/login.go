@@ -153,6 +153,9 @@ func (o LoginOptions) saveCredentials(ctx context.Context) (Context, []api.HostD
 	var grant login.Grant
 	if o.Provider != nil {
 		grant, err = o.Provider.run(ctx, trial)
+		if model.CodeOf(err) == model.CodeUnavailable {
+			err = model.AsError(err).WithHint("try again; if %s is down, name any other host of the installation", o.Address)
+		}
 		if err != nil {
 			return Context{}, nil, err
 		}

@@ -103,15 +103,15 @@ func saveGrant(tokenPath string, grant login.Grant) error {
 }
 
 // PersonalToken returns a client.Config.TokenSource if cfg.Token comes from a login at the identity provider, and
-// otherwise nil. The source renews the token when it is about to expire.
-func PersonalToken(cfg client.Config) func(context.Context) (string, error) {
+// otherwise nil. The source renews the token when it is about to expire, or has been refused.
+func PersonalToken(cfg client.Config) client.TokenSource {
 	path := cfg.Token
 	if _, err := os.Stat(path + grantSuffix); path == "" || err != nil {
 		return nil
 	}
 
 	anonymous := client.Config{Addresses: cfg.Addresses, CA: cfg.CA, UserAgent: cfg.UserAgent, Dial: cfg.Dial}
-	return func(ctx context.Context) (string, error) {
+	return func(ctx context.Context, refused string) (string, error) {
 		// Providers end a login whose refresh token is used twice, so commands take turns.
 		dir, err := os.Open(filepath.Dir(path))
 		if err != nil {
@@ -122,7 +122,7 @@ func PersonalToken(cfg client.Config) func(context.Context) (string, error) {
 			return "", err
 		}
 
-		token, err := currentToken(ctx, anonymous, path)
+		token, err := currentToken(ctx, anonymous, path, refused)
 		if model.CodeOf(err) == model.CodeUnauthorized {
 			return "", model.AsError(err).
 				WithHint("run pgctl context login --oidc %s", strings.TrimPrefix(cfg.Addresses[0], "https://"))
@@ -133,8 +133,8 @@ func PersonalToken(cfg client.Config) func(context.Context) (string, error) {
 
 // StoredToken is like the source that PersonalToken returns for a token file, but never renews the token. It is for a
 // process that may end at any moment, and would lose the new refresh token.
-func StoredToken(path string) func(context.Context) (string, error) {
-	return func(context.Context) (string, error) {
+func StoredToken(path string) client.TokenSource {
+	return func(context.Context, string) (string, error) {
 		grant, err := readGrant(path)
 		return grant.Token, err
 	}
@@ -147,12 +147,13 @@ func readGrant(tokenPath string) (grant login.Grant, err error) {
 	return grant, nil
 }
 
-func currentToken(ctx context.Context, anonymous client.Config, path string) (string, error) {
+func currentToken(ctx context.Context, anonymous client.Config, path, refused string) (string, error) {
 	grant, err := readGrant(path)
 	if err != nil {
 		return "", err
 	}
-	if grant.RefreshToken == "" || time.Until(grant.Expires) > renewBefore {
+	isUsable := grant.Token != refused && time.Until(grant.Expires) > 0
+	if grant.RefreshToken == "" || (isUsable && time.Until(grant.Expires) > renewBefore) {
 		return grant.Token, nil
 	}
 
@@ -169,7 +170,7 @@ func currentToken(ctx context.Context, anonymous client.Config, path string) (st
 	switch {
 	case err == nil && renewed.Token != "":
 		return renewed.Token, saveGrant(path, renewed)
-	case time.Until(grant.Expires) > 0:
+	case isUsable:
 		return grant.Token, nil
 	case err == nil:
 		err = model.Errorf(model.CodeUnavailable, "the identity provider did not renew the token")

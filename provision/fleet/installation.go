@@ -75,7 +75,7 @@ func installationDir(name string) (string, error) {
 }
 
 // openInstallation decrypts an installation's key file. If there is none or opts.Reinitialize is set, it generates
-// the keys without saving them, taking the CA from opts.CADir if that is set.
+// the keys without saving them.
 func openInstallation(name string, opts UpOptions, now time.Time) (i *installation, isNew bool, err error) {
 	dir, err := installationDir(name)
 	if err != nil {
@@ -91,13 +91,19 @@ func openInstallation(name string, opts UpOptions, now time.Time) (i *installati
 	if err != nil && !isNew {
 		return nil, false, err
 	}
-	i.passphrase, err = opts.Passphrase(isNew)
+	if opts.keepsRoot() {
+		sealed, err = lostKeys(opts.Kit, i.keyFile())
+		if err != nil {
+			return nil, false, err
+		}
+	}
+	i.passphrase, err = opts.Passphrase(isNew && !opts.keepsRoot())
 	if err != nil {
 		return nil, false, err
 	}
 
 	if isNew {
-		err = i.generateKeys(opts.CADir, now)
+		err = i.generateKeys(opts, sealed, now)
 	} else {
 		err = i.decrypt(sealed)
 	}
@@ -189,10 +195,16 @@ func (i *installation) readPackages(dir string) error {
 	return nil
 }
 
-func (i *installation) generateKeys(caDir string, now time.Time) error {
-	ca, err := pki.NewCA(i.Name, now)
-	if caDir != "" {
-		ca, err = pki.LoadCA(filepath.Join(caDir, "ca.pem"), filepath.Join(caDir, "ca-key.pem"))
+// generateKeys makes all keys, except for a root CA that opts want from elsewhere. lost is the result of lostKeys.
+func (i *installation) generateKeys(opts UpOptions, lost []byte, now time.Time) (err error) {
+	var ca *pki.CA
+	switch {
+	case opts.CADir != "":
+		ca, err = pki.LoadCA(filepath.Join(opts.CADir, "ca.pem"), filepath.Join(opts.CADir, "ca-key.pem"))
+	case opts.keepsRoot():
+		ca, err = i.succeedLostRoot(lost, now)
+	default:
+		ca, err = pki.NewCA(i.Name, now)
 	}
 	if err != nil {
 		return err

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgctl/pgctl/backup/repository"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision"
 	"github.com/pgctl/pgctl/provision/contexts"
@@ -97,4 +98,38 @@ func TestUpAfterTotalLoss(t *testing.T) {
 	}
 	fresh.opts.Reinitialize = false
 	expect(fresh, true, "has a context prod")
+}
+
+func TestReinitializeKeepsTheRoot(t *testing.T) {
+	t.Setenv("XDG_CONFIG_HOME", t.TempDir())
+	lost, isNew := inspected(false, "h1")
+	must(lost.saveLocalState(isNew))
+	kit := &repository.Kit{Files: map[string][]byte{"keys.age": must(os.ReadFile(lost.installation.keyFile()))}}
+
+	t.Setenv("XDG_CONFIG_HOME", t.TempDir())
+	for want, opts := range map[string]UpOptions{
+		"kept":                 {Kit: kit},
+		"new":                  {NewCA: true},
+		"lacks the root CA":    {},
+		"kit has no keys.age":  {Kit: &repository.Kit{}},
+		"incorrect passphrase": {Kit: kit, Passphrase: fixedPassphrase("another")},
+	} {
+		opts.Reinitialize = true
+		if opts.Passphrase == nil {
+			opts.Passphrase = fixedPassphrase("open")
+		}
+
+		got := "new"
+		switch i, _, err := openInstallation("prod", opts, time.Now()); {
+		case err != nil:
+			got = err.Error()
+		case i.Certificate == lost.installation.Certificate || i.SecretKey == lost.installation.SecretKey:
+			got = "the lost installation itself"
+		case i.Key == lost.installation.Key:
+			got = "kept"
+		}
+		if !strings.Contains(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
 }

@@ -20,7 +20,7 @@ func TestRenewCertificateWithKeyFile(t *testing.T) {
 	}
 	longAgo := time.Now().Add(-2 * pki.HostCertificateValidity)
 	i := &installation{Name: "prod", dir: t.TempDir(), passphrase: "secret"}
-	must(i.generateKeys("", longAgo))
+	must(i.generateKeys(UpOptions{}, nil, longAgo))
 	cfg := client.Config{CA: i.file("ca.pem"), Cert: i.file("me.pem"), Key: i.file("me-key.pem")}
 	must(errors.Join(i.save(), os.WriteFile(cfg.CA, []byte(i.Certificate), 0o600)))
 

@@ -15,6 +15,7 @@ import (
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
+	"github.com/pgctl/pgctl/backup/repository"
 	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/names"
@@ -38,6 +39,10 @@ type UpOptions struct {
 	// Reinitialize creates the installation again after the loss of all its hosts, with new keys. The old keys and
 	// context are renamed. It fails with CodeRefused while one of the old hosts answers.
 	Reinitialize bool
+	// NewCA makes Reinitialize generate a root CA. Otherwise it keeps the lost one for database clients, from Kit or, if
+	// that is nil, from this machine.
+	NewCA bool
+	Kit   *repository.Kit
 	// Passphrase returns the passphrase of the installation's key file. isNew is true if the file will be created.
 	Passphrase func(isNew bool) (string, error)
 	// ShowPlan is called once, before confirmation.

@@ -27,7 +27,7 @@ func TestNewInstallationChoosesItsBackups(t *testing.T) {
 	}
 
 	must(open("backups: {repository: /backups}", UpOptions{}))
-	must(open("", UpOptions{Reinitialize: true}))
+	must(open("", UpOptions{Reinitialize: true, NewCA: true}))
 	must(open("", UpOptions{Derived: true}))
 	must(must(open("backups: none", UpOptions{})).saveLocalState(true))
 	must(open("", UpOptions{})) // it exists

@@ -81,6 +81,8 @@ func (s Step) execute(ctx context.Context) error {
 		return installExtensions(ctx, s.Packages)
 	case InstallXFS:
 		return installXFS(ctx)
+	case LoadPolicy:
+		return loadPolicy(ctx)
 	case InstallBinary:
 		return installBinary()
 	case WriteFile:
@@ -198,8 +200,11 @@ func replaceFile(path string, mode fs.FileMode, text io.Reader) error {
 // startUnit enables and restarts a unit, and waits until systemd reports it as started.
 func startUnit(ctx context.Context, unit string) error {
 	if unit == DaemonUnit {
-		if err := tryUnprivileged(ctx); err != nil {
+		if err := trustFiles(ctx); err != nil {
 			return err
+		}
+		if err := tryUnprivileged(ctx, BinaryPath); err != nil {
+			return unprivilegedFailure(err.Error())
 		}
 	}
 	if err := run(ctx, "systemctl", "daemon-reload"); err != nil {
@@ -226,7 +231,7 @@ func withLastWords(ctx context.Context, unit string, failure error) error {
 // affectedUnits returns the units that need a restart after s.
 func (s Step) affectedUnits() []string {
 	switch {
-	case s.Kind == InstallBinary || s.Kind == RestoreBinary:
+	case s.Kind == InstallBinary || s.Kind == RestoreBinary || s.Kind == LoadPolicy:
 		return []string{GuardUnit, DaemonUnit}
 	case s.Kind == WriteFile && s.File != nil:
 		return s.File.RestartUnits

@@ -91,11 +91,13 @@ type Query struct {
 	Rollback bool `json:"rollback,omitempty"`
 
 	NewPackages bool `json:"newPackages,omitempty"` // find Facts.NewPackages
+	// Trial requests Software.TrialFailure for a host that has no pgctl yet.
+	Trial bool `json:"trial,omitempty"`
 }
 
 // Query returns the query for the facts that Plan and Preflight need.
 func (d *DesiredState) Query() *Query {
-	q := &Query{Units: append([]string{SysctlUnit}, d.Units...), Ports: d.Ports, DataDir: d.DataDir}
+	q := &Query{Units: append([]string{SysctlUnit}, d.Units...), Ports: d.Ports, DataDir: d.DataDir, Trial: true}
 	for _, name := range slices.Sorted(maps.Keys(d.Pools)) {
 		if pool := d.Pools[name]; pool.Type == volume.LVM {
 			q.VolumeGroups = append(q.VolumeGroups, pool.VolumeGroup)
@@ -201,6 +203,7 @@ const (
 	InstallPgBouncer  Kind = "install-pgbouncer" // optional: only clusters with a pooler need it
 	InstallExtensions Kind = "install-extensions"
 	InstallXFS        Kind = "install-xfs" // for pools that enforce sizes
+	LoadPolicy        Kind = "load-policy" // pgctl's SELinux module
 	InstallBinary     Kind = "install-binary"
 	WriteFile         Kind = "write-file"
 	StartUnit         Kind = "start-unit" // enable, and start or restart
@@ -256,6 +259,8 @@ func (s Step) String() string {
 		return "install " + strings.Join(s.Packages, ", ")
 	case InstallXFS:
 		return "install xfsprogs"
+	case LoadPolicy:
+		return "load pgctl's SELinux module"
 	case InstallBinary:
 		return "install " + BinaryPath
 	case RemovePreviousBinary:
@@ -292,6 +297,9 @@ func (d *DesiredState) Plan(facts *Facts) []Step {
 		steps = append(steps, Step{Kind: AddUser})
 	}
 
+	if facts.Software.LacksPolicy {
+		steps = append(steps, Step{Kind: LoadPolicy})
+	}
 	newBinary := facts.InstalledSum != facts.RunningSum
 	if newBinary {
 		steps = append(steps, Step{Kind: InstallBinary})
@@ -311,7 +319,7 @@ func (d *DesiredState) Plan(facts *Facts) []Step {
 		steps = append(steps, Step{Kind: StartUnit, Unit: SysctlUnit})
 	}
 	for _, unit := range d.Units {
-		if newBinary || stale[unit] || !facts.Units[unit].upToDate() {
+		if newBinary || facts.Software.LacksPolicy || stale[unit] || !facts.Units[unit].upToDate() {
 			steps = append(steps, Step{Kind: StartUnit, Unit: unit})
 		}
 	}

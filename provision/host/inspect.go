@@ -72,6 +72,9 @@ func Inspect(ctx context.Context, q *Query, l *Listeners) (*Facts, error) {
 		return nil, err
 	}
 	f.findBinaries(ctx, q.Rollback)
+	if q.Trial {
+		f.tryBinary(ctx)
+	}
 
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {
@@ -93,12 +96,8 @@ func Inspect(ctx context.Context, q *Query, l *Listeners) (*Facts, error) {
 		}
 	}
 
-	for path, into := range map[string]*string{CAPath: &f.CA, CertificatePath: &f.Certificate} {
-		text, err := os.ReadFile(path)
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return nil, err
-		}
-		*into = string(text)
+	if err := f.readCertificates(); err != nil {
+		return nil, err
 	}
 
 	if f.Systemd && len(q.Units) > 0 {
@@ -246,4 +245,25 @@ func (f *Facts) findPostgres(ctx context.Context) {
 func (f *Facts) lacks(majors []int) []int {
 	return slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(majors))),
 		func(major int) bool { return slices.Contains(f.Majors, major) })
+}
+
+// tryBinary notes why a host without pgctl could not run it in an unprivileged unit.
+func (f *Facts) tryBinary(ctx context.Context) {
+	if !f.Systemd || f.InstalledSum != "" {
+		return
+	}
+	if err := tryBeforeInstalling(ctx); err != nil {
+		f.Software.TrialFailure = err.Error()
+	}
+}
+
+func (f *Facts) readCertificates() error {
+	for path, into := range map[string]*string{CAPath: &f.CA, CertificatePath: &f.Certificate} {
+		text, err := os.ReadFile(path)
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		*into = string(text)
+	}
+	return nil
 }

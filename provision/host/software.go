@@ -6,20 +6,18 @@ import (
 	"os/exec"
 	"regexp"
 	"strconv"
-	"strings"
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/config"
+	"github.com/pgctl/pgctl/system/systemd"
 )
-
-// oldestSystemd is the first version with OOMPolicy, which every instance's unit sets.
-const oldestSystemd = 243
 
 // Software has the facts that decide whether pgctl's features can work on a host. Zero values mean unknown.
 type Software struct {
-	Systemd          int   `json:"systemd,omitempty"` // its version
-	SELinuxEnforcing bool  `json:"selinuxEnforcing,omitempty"`
-	LacksAmcheck     []int `json:"lacksAmcheck,omitempty"` // installed major versions of PostgreSQL
+	Systemd      int    `json:"systemd,omitempty"`      // its version
+	LacksPolicy  bool   `json:"lacksPolicy,omitempty"`  // SELinux is enabled without pgctl's current module
+	TrialFailure string `json:"trialFailure,omitempty"` // why an unprivileged unit cannot run pgctl
+	LacksAmcheck []int  `json:"lacksAmcheck,omitempty"` // installed major versions of PostgreSQL
 
 	// What APT would install, if the host has none.
 	OfferedMajor     int    `json:"offeredMajor,omitempty"`
@@ -28,11 +26,8 @@ type Software struct {
 
 // examineSoftware completes f.Software. f must have the facts about PostgreSQL and PgBouncer.
 func (f *Facts) examineSoftware(ctx context.Context) {
-	version, _ := exec.CommandContext(ctx, "systemctl", "--version").Output() // "systemd 252 (252.39-1)"
-	f.Software.Systemd = firstNumber(string(version))
-
-	mode, _ := os.ReadFile("/sys/fs/selinux/enforce") // absent without SELinux
-	f.Software.SELinuxEnforcing = strings.TrimSpace(string(mode)) == "1"
+	f.Software.Systemd = systemd.Version(ctx)
+	f.Software.LacksPolicy = lacksPolicy()
 
 	if f.Packager == Apt && len(f.Majors) == 0 {
 		f.Software.OfferedMajor = firstNumber(aptCandidate(ctx, "postgresql"))
@@ -72,23 +67,19 @@ func (d *DesiredState) checkSoftware(facts *Facts) (all []*model.Error) {
 	}
 
 	has := facts.Software
-	if has.Systemd != 0 && has.Systemd < oldestSystemd {
-		refuse("use a later release of the operating system",
-			"the host has systemd %d, and pgctl needs %d or later", has.Systemd, oldestSystemd)
+	if err := systemd.CheckVersion(has.Systemd); err != nil {
+		all = append(all, err)
+	}
+	if has.TrialFailure != "" {
+		all = append(all, unprivilegedFailure(has.TrialFailure))
 	}
 	if d.Witness {
 		return all
 	}
 
-	if facts.CA == "" { // a host that is in use must still get its changes
-		if has.SELinuxEnforcing {
-			refuse("run setenforce 0, and set SELINUX=permissive in /etc/selinux/config",
-				"SELinux is enforcing, and pgctl has no policy that lets it archive and back up")
-		}
-		if len(has.LacksAmcheck) > 0 {
-			refuse(model.AmcheckHint, "%s lacks amcheck, without which no backup can be proven",
-				describeMajors(has.LacksAmcheck))
-		}
+	if facts.CA == "" && len(has.LacksAmcheck) > 0 { // a host that is in use must still get its changes
+		refuse(model.AmcheckHint, "%s lacks amcheck, without which no backup can be proven",
+			describeMajors(has.LacksAmcheck))
 	}
 
 	if len(d.Packages) > 0 || (d.PGDG && !facts.PGDG) { // the offers do not apply
@@ -103,16 +94,4 @@ func (d *DesiredState) checkSoftware(facts *Facts) (all []*model.Error) {
 			facts.OS, has.OfferedPgBouncer, model.OldestPgBouncer)
 	}
 	return all
-}
-
-// tryUnprivileged runs the installed binary as archive_command and the tasks will: in a unit, and not as root. Only
-// root may run it where fapolicyd does not trust it.
-func tryUnprivileged(ctx context.Context) error {
-	err := run(ctx, "systemd-run", "--quiet", "--wait", "--collect", "--uid="+postgresUser, BinaryPath, "--help")
-	if err != nil {
-		return model.Errorf(model.CodeRefused, "the user %s cannot run %s, so nothing would be archived: %w",
-			postgresUser, BinaryPath, err).
-			WithHint("with fapolicyd, run fapolicyd-cli --file add %s, and fapolicyd-cli --update", BinaryPath)
-	}
-	return nil
 }

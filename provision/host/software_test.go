@@ -5,6 +5,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/pgctl/pgctl/packaging"
+	"github.com/pgctl/pgctl/system/selinux"
 )
 
 func TestSoftwareIsCheckedBeforeAnyChange(t *testing.T) {
@@ -16,8 +19,8 @@ func TestSoftwareIsCheckedBeforeAnyChange(t *testing.T) {
 		"unknown":      {},
 		"RHEL 8":       {facts: Facts{Software: Software{Systemd: 239}}, want: "has systemd 239"},
 		"systemd 243":  {facts: Facts{Software: Software{Systemd: 243}}},
-		"SELinux":      {facts: Facts{Software: Software{SELinuxEnforcing: true}}, want: "SELinux is enforcing"},
-		"host in use":  {facts: Facts{CA: "ours", Software: Software{SELinuxEnforcing: true}}},
+		"failed trial": {facts: Facts{Software: Software{TrialFailure: "status 203"}}, want: "only root can run pgctl"},
+		"host in use":  {facts: Facts{CA: "ours", Software: Software{LacksAmcheck: []int{16}}}},
 		"no contrib":   {facts: Facts{Software: Software{LacksAmcheck: []int{16}}}, want: "PostgreSQL 16 lacks amcheck"},
 		"witness":      {desired: DesiredState{Witness: true}, facts: Facts{Software: Software{OfferedMajor: 14}}},
 		"Ubuntu 22.04": {facts: Facts{Software: Software{OfferedMajor: 14}}, want: "offers PostgreSQL 14"},
@@ -75,5 +78,38 @@ func TestCommandsWaitForTheLockOfAPT(t *testing.T) {
 	}
 	if err := run(t.Context(), "apt-get", "1"); err == nil {
 		t.Error("another failure was not reported")
+	}
+}
+
+func TestPolicyIsLoadedBeforeTheUnitsStart(t *testing.T) {
+	desired := DesiredState{Witness: true, Units: []string{DaemonUnit}}
+	facts := Facts{Units: map[string]Unit{DaemonUnit: {Enabled: true, Active: true}}}
+	if steps := desired.Plan(&facts); steps != nil {
+		t.Errorf("without SELinux: %v", steps)
+	}
+
+	facts.Software.LacksPolicy = true
+	if steps := desired.Plan(&facts); len(steps) != 2 || steps[0].Kind != LoadPolicy || steps[1].Kind != StartUnit {
+		t.Errorf("with SELinux: %v", steps)
+	}
+}
+
+func TestUnitsNameTheContextOfTheModule(t *testing.T) {
+	for _, unit := range []string{DaemonUnit, GuardUnit} {
+		text, err := packaging.Files.ReadFile(unit)
+		if err != nil || !strings.Contains(string(text), "\nSELinuxContext=-"+selinux.Context+"\n") {
+			t.Errorf("%s does not run in %s (%v)", unit, selinux.Context, err)
+		}
+	}
+}
+
+func TestTrustList(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "pgctl")
+	if err := os.WriteFile(path, []byte("binary"), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	list, err := trustList(path, path+".missing")
+	if want := path + " 6 " + Sum([]byte("binary")) + "\n"; err != nil || string(list) != want {
+		t.Errorf("got %q (%v), want %q", list, err, want)
 	}
 }

@@ -36,7 +36,7 @@ var stateFiles = []string{
 var programFiles = []string{
 	"/etc/systemd/system/" + DaemonUnit, "/etc/systemd/system/" + GuardUnit,
 	pam.ServicePath, filepath.Dir(pam.LibraryPath), SysctlPath, NeedrestartPath, PreviousBinaryPath,
-	string(release.DefaultRoot),
+	trustPath, string(release.DefaultRoot),
 	"/run/pgctl", "/run/pgctl-pam", "/run/pgctl-pool", "/run/pgctl-private", "/run/pgctl-relay", "/run/pgctl-sockets",
 	"/run/pgctl-vip", staleDir,
 }
@@ -142,6 +142,7 @@ func moveInto(ctx context.Context, dir, path string) error {
 // removeProgram removes the binary last: while that exists, there is something left to do.
 func removeProgram(ctx context.Context) (err error) {
 	gate.RemoveTables()
+	err = unloadPolicy(ctx)
 	for _, path := range programFiles {
 		err = errors.Join(err, os.RemoveAll(path), os.RemoveAll(path+BackupSuffix))
 	}

@@ -32,7 +32,7 @@ func (a *CA) NewIntermediate(now time.Time) (*CA, error) {
 		BasicConstraintsValid:       true,
 		IsCA:                        true,
 		MaxPathLenZero:              true,
-		PermittedURIDomains:         []string{string(Server), string(Agent)},
+		PermittedURIDomains:         domainsOf(generationOf(a.Certificate), Server, Agent),
 		PermittedDNSDomainsCritical: true,
 	}, a)
 	if err != nil {
@@ -125,7 +125,7 @@ func (a *CA) renewalTemplate(presented *x509.Certificate, now time.Time) (*x509.
 	}
 	next := &x509.Certificate{
 		Subject:     presented.Subject,
-		URIs:        []*url.URL{{Scheme: scheme, Host: string(role), Path: "/" + name}},
+		URIs:        []*url.URL{a.uriOf(role, name)},
 		DNSNames:    presented.DNSNames,
 		IPAddresses: presented.IPAddresses,
 		KeyUsage:    presented.KeyUsage,

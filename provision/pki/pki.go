@@ -119,7 +119,7 @@ func (a *CA) template(r Request, now time.Time) (*x509.Certificate, error) {
 		NotAfter:    now.Add(r.Validity),
 		KeyUsage:    x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
-		URIs:        []*url.URL{{Scheme: scheme, Host: string(r.Role), Path: "/" + r.Name}},
+		URIs:        []*url.URL{a.uriOf(r.Role, r.Name)},
 	}
 	if r.Role.IsHost() {
 		template.ExtKeyUsage = append(template.ExtKeyUsage, x509.ExtKeyUsageServerAuth)
@@ -224,10 +224,10 @@ func Subject(c *x509.Certificate) (role Role, name string) {
 		if uri.Scheme != scheme {
 			continue
 		}
-		if role != "" || len(uri.Path) < 2 || !Role(uri.Host).valid() {
+		if role != "" || len(uri.Path) < 2 || roleIn(uri.Host) == "" {
 			return "", ""
 		}
-		role = Role(uri.Host)
+		role = roleIn(uri.Host)
 		name = uri.Path[1:]
 	}
 	return role, name

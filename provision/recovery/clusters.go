@@ -25,6 +25,9 @@ func (r *recovery) addClusters(ctx context.Context) {
 	var owners []owner
 	histories := map[owner][]lostSeries{}
 	for _, e := range r.saved.Series {
+		if r.postpones(e.Cluster) {
+			continue
+		}
 		o := owner{e.Cluster, e.Team}
 		if histories[o] == nil {
 			owners = append(owners, o)
@@ -39,7 +42,12 @@ func (r *recovery) addClusters(ctx context.Context) {
 	}
 
 	for _, c := range r.saved.Clusters {
-		if o := (owner{c.Name, c.Addresses.Team}); failures[o] == nil {
+		switch o := (owner{c.Name, c.Addresses.Team}); {
+		case r.postpones(c.Name):
+			if !r.exists[[2]string{kindCluster, c.Name}] {
+				r.items = append(r.items, Recovered{Kind: kindCluster, Name: c.Name, Outcome: Skipped, Detail: "not selected"})
+			}
+		case failures[o] == nil:
 			r.addCluster(ctx, c, slices.DeleteFunc(slices.Clone(histories[o]), lostSeries.IsSetAside))
 		}
 	}

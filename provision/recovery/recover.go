@@ -55,8 +55,8 @@ type Recovered struct {
 func (r Recovered) Changed() bool { return r.Outcome == Created || r.addsSeries }
 
 const (
-	kindCluster       = "cluster"
-	untilNothingFails = "until nothing fails"
+	kindCluster   = "cluster"
+	untilComplete = "until the rest is recovered"
 )
 
 // requestPause keeps the requests for hundreds of clusters below the default request_limit.
@@ -69,6 +69,7 @@ type Options struct {
 	Snapshot     string            // INSTALLATION or INSTALLATION/TIME, which overrides the choice
 	Time         time.Time         // the last moment whose commits to keep; zero for all
 	Salvage      bool              // see model.Clone
+	Selector     string            // of the clusters to recover now; empty for all
 	DryRun       bool
 	Progress     func(format string, args ...any) // prints one line
 }
@@ -81,6 +82,7 @@ type recovery struct {
 	exists   map[[2]string]bool // by kind and name
 	settings map[string]string  // that the installation has, or would have after a dry run
 	network  network
+	selected []string // the clusters that match Selector
 	items    []Recovered
 }
 
@@ -94,6 +96,9 @@ func Recover(ctx context.Context, c *client.Client, opts Options) ([]Recovered, 
 	}
 	source, err := r.load()
 	if err != nil {
+		return nil, err
+	}
+	if err := r.selectClusters(); err != nil {
 		return nil, err
 	}
 	if err := r.begin(ctx, source); err != nil {
@@ -162,14 +167,15 @@ func (r *recovery) begin(ctx context.Context, source repository.SnapshotName) er
 func (r *recovery) finish(ctx context.Context) {
 	// A shortfall holds nothing back: no later run can make it up.
 	failed := slices.ContainsFunc(r.items, func(item Recovered) bool { return item.Outcome == Failed })
+	isPartial := failed || r.hasPostponed()
 	for _, source := range r.saved.GitSources {
-		r.addGitSource(ctx, source, failed)
+		r.addGitSource(ctx, source, isPartial)
 	}
 
 	switch key := settings.SnapshotRepository; {
 	case r.saved.Settings[key] == "":
-	case failed && !r.exists[[2]string{"setting", key}]:
-		r.items = append(r.items, Recovered{Kind: "setting", Name: key, Outcome: Skipped, Detail: untilNothingFails})
+	case isPartial && !r.exists[[2]string{"setting", key}]:
+		r.items = append(r.items, Recovered{Kind: "setting", Name: key, Outcome: Skipped, Detail: untilComplete})
 	default:
 		r.addSetting(ctx, key)
 	}
@@ -379,11 +385,11 @@ func (r *recovery) addPool(ctx context.Context, pool model.VirtualIPPool) {
 	}
 }
 
-// addGitSource adds a source unless something has failed.
-func (r *recovery) addGitSource(ctx context.Context, source model.GitConfig, failed bool) {
+// addGitSource adds a source unless the recovery is partial.
+func (r *recovery) addGitSource(ctx context.Context, source model.GitConfig, isPartial bool) {
 	const kind = "git source"
-	if failed && !r.exists[[2]string{kind, source.Name}] {
-		r.items = append(r.items, Recovered{Kind: kind, Name: source.Name, Outcome: Skipped, Detail: untilNothingFails})
+	if isPartial && !r.exists[[2]string{kind, source.Name}] {
+		r.items = append(r.items, Recovered{Kind: kind, Name: source.Name, Outcome: Skipped, Detail: untilComplete})
 		return
 	}
 

@@ -12,6 +12,7 @@ import (
 	"github.com/godbus/dbus/v5"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/system/selinux"
 )
 
 const (
@@ -130,6 +131,9 @@ func commandProperties(p Command) []property {
 		set("CollectMode", "inactive-or-failed"),
 	}
 
+	if selinux.IsInContext() { // or the label of the program would decide
+		all = append(all, set("SELinuxContext", selinux.Context))
+	}
 	if p.Output != nil {
 		output := dbus.UnixFD(p.Output.Fd())
 		all = append(all, set("StandardOutputFileDescriptor", output), set("StandardErrorFileDescriptor", output))

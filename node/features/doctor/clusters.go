@@ -11,9 +11,6 @@ import (
 	"github.com/pgctl/pgctl/postgres/hba"
 )
 
-// productionAnnotation exempts a cluster from the checks if it is "false".
-const productionAnnotation = "pgctl/production"
-
 // maxDrillAge allows for a monthly schedule.
 const maxDrillAge = 35 * 24 * time.Hour
 
@@ -28,7 +25,7 @@ func (v *view) productionClusters() (all []cluster, exempt []string) {
 	for _, c := range v.clusters {
 		switch {
 		case c.Deleted != nil || model.IsFollower(c.Name):
-		case c.Spec.Instances == 0 || !c.ExpiresAt().IsZero() || c.Annotations[productionAnnotation] == "false":
+		case c.Spec.Instances == 0 || c.IsForTests():
 			exempt = append(exempt, c.Name)
 		default:
 			all = append(all, c)
@@ -76,7 +73,7 @@ func healthProblem(c cluster) (message, fix string) {
 	switch {
 	case c.Spec.Instances < 2:
 		return "no standby can take over", `set spec.numberOfInstances to 3, or add the annotation ` +
-			productionAnnotation + `: "false"`
+			model.ProductionAnnotation + `: "false"`
 	case c.status.Health != api.LevelHealthy || c.status.NoHeartbeats:
 		return describeUnhealthy(c)
 	case !slices.ContainsFunc(c.instances, c.canTakeOver):

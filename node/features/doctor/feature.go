@@ -7,6 +7,7 @@ import (
 	"github.com/pgctl/pgctl/model/settings"
 	"github.com/pgctl/pgctl/node/backend"
 	"github.com/pgctl/pgctl/node/feature"
+	"github.com/pgctl/pgctl/node/peer"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/raftstore"
 )
@@ -22,6 +23,11 @@ func New(
 		Report:   report,
 		Servers:  servers,
 		Scrapers: scrapers,
+		Try:      trials{env}.onAll,
 	}
-	return feature.Feature{Routes: routes(deps), Settings: []settings.Declaration{prometheusTeams}}
+	return feature.Feature{
+		Routes:   routes(deps),
+		Methods:  map[string]peer.Method{methodTry: peer.Handle(peer.ServersOnly, trials{env}.here)},
+		Settings: []settings.Declaration{prometheusTeams},
+	}
 }

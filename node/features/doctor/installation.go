@@ -24,6 +24,8 @@ type view struct {
 	clusters  []cluster
 	alerting  alerting
 
+	failedTrials []api.Check
+
 	repository    model.Repository  // the default
 	defaults      model.ClusterSpec // see defaults.Offered
 	freeAddresses map[string]int    // see defaults.FreeAddresses
@@ -66,9 +68,7 @@ func (v *view) review() api.Checkup {
 			Fix: "when it is fit again, run pgctl host rebalance --end-evacuation",
 		})
 	}
-	for _, h := range v.hosts {
-		out.Checks = append(out.Checks, reviewSoftware(&h)...)
-	}
+	out.Checks = append(out.Checks, v.reviewSoftware()...)
 	out.Checks = append(out.Checks, v.reviewProblems()...)
 
 	production, exempt := v.productionClusters()

@@ -30,6 +30,7 @@ type Deps struct {
 	Scrapers func() []model.Caller                             // see metrics.Scrapes
 	Report   func(context.Context, server.View) backend.Report // see backend.Reporter.ReportOn
 	Servers  func() ([]raftstore.ServerInfo, error)
+	Try      func(context.Context, []model.Host) (failed []api.Check)
 }
 
 // routes returns GET /v1/doctor.
@@ -70,6 +71,7 @@ func (d Deps) serve(w http.ResponseWriter, r *http.Request, from server.View) er
 		},
 	}
 
+	v.failedTrials = d.Try(r.Context(), v.hosts)
 	for _, m := range members {
 		if host, known := state.Host(m.Name); known && m.Voter {
 			v.servers = append(v.servers, voters.Host{Name: m.Name, DataCenter: host.DataCenter})
