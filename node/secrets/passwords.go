@@ -74,6 +74,15 @@ func accountsOf(state *fsm.State, c *model.Cluster) []account {
 	return all
 }
 
+func accountOf(state *fsm.State, c *model.Cluster, role string) (account, bool) {
+	for _, a := range accountsOf(state, c) {
+		if a.own.User == role {
+			return a, true
+		}
+	}
+	return account{}, false
+}
+
 // accounts returns the accounts of a team or, for model.NoTeam, of all clusters: who manages those without a team
 // manages all.
 func accounts(state *fsm.State, owner model.Owner) iter.Seq[account] {
@@ -101,6 +110,13 @@ func findAccount(state *fsm.State, ref Ref) (account, bool) {
 	return account{}, false
 }
 
+// CurrentLogin returns the user name with which applications should log in as a role of c, or "" if pgctl has no
+// password for the role.
+func CurrentLogin(state *fsm.State, c *model.Cluster, role string) string {
+	a, _ := accountOf(state, c, role)
+	return a.current().UserName()
+}
+
 // current returns the credentials that applications should use.
 func (a account) current() model.Secret {
 	if len(a.logins) > 0 {
@@ -112,10 +128,7 @@ func (a account) current() model.Secret {
 func (a account) open(cipher Cipher) (Data, error) {
 	current := a.current()
 	password, err := cipher.Decrypt(current.Ciphertext)
-	if login, ok := model.ParseLogin(current.User); ok {
-		current.User = login.Name()
-	}
-	return Data{model.UsernameKey: []byte(current.User), model.PasswordKey: password}, err
+	return Data{model.UsernameKey: []byte(current.UserName()), model.PasswordKey: password}, err
 }
 
 // seal returns the row for the credentials in data.

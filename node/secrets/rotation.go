@@ -93,7 +93,7 @@ type step struct {
 	message  string        // of the event, if any
 }
 
-// steps returns what is due for an account. The first interval begins when a password is first found to need rotation.
+// steps returns what is due for an account. The interval of a password of unknown age begins when that is first seen.
 func (p policy) steps(a account, m mode, now time.Time) (due []step) {
 	current := a.current()
 	role := a.own.User

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
@@ -13,8 +14,9 @@ import (
 	"github.com/pgctl/pgctl/raftstore/fsm"
 )
 
-// Routes returns the routes of /v1/secrets. An operator may list, store and delete the secrets of clusters. Reading a
-// value, changing the password of a role and changing a secret of the installation need an admin.
+// Routes returns the routes of /v1/secrets. An operator may list, store and delete the secrets of clusters, and read
+// the credentials of model.ClusterSpec.ApplicationRoles. Reading other values, choosing the password of a role and
+// changing a secret of the installation need an admin.
 func Routes(store fsm.Store, checks Checks, live LiveFunc) []server.Route {
 	h := handlers{store, checks, live}
 	team := []string{"team: a team, or _installation for the secrets of settings; default is the caller's team, if any"}
@@ -26,8 +28,9 @@ func Routes(store fsm.Store, checks Checks, live LiveFunc) []server.Route {
 			ID: "putSecrets", Summary: "Create or replace secrets, either all or none", Request: api.SecretsRequest{},
 			Response: api.SecretsResult{}, Params: []string{server.ConfirmDoc},
 		}},
-		{Method: "GET", Path: "/secrets/{name}", Role: model.Admin, Handler: h.get, AuditReads: true, Doc: server.Doc{
-			ID: "getSecret", Summary: "Get a secret with its values", Response: api.SecretDetail{}, Params: team,
+		{Method: "GET", Path: "/secrets/{name}", Role: model.Operator, Handler: h.get, AuditReads: true, Doc: server.Doc{
+			ID: "getSecret", Summary: "Get a secret with its values", Description: OperatorsPasswords,
+			Response: api.SecretDetail{}, Params: team,
 		}},
 		{Method: "DELETE", Path: "/secrets/{name}", Role: model.Operator, Handler: h.delete, Doc: server.Doc{
 			ID: "deleteSecret", Summary: "Delete a secret that nothing needs", Response: api.ChangeResult{},
@@ -66,6 +69,18 @@ func requireAdmin(r *http.Request, what string) error {
 			caller.Name, caller.Role, what)
 	}
 	return nil
+}
+
+// OperatorsPasswords describes CheckPasswordAccess in the documentation of a route.
+const OperatorsPasswords = "Only the passwords of roles that the manifest declares, except postgres and standby, " +
+	"need no admin."
+
+// CheckPasswordAccess refuses a caller who may not read or rotate the password of a role of c.
+func CheckPasswordAccess(r *http.Request, c *model.Cluster, role string) error {
+	if slices.Contains(c.Spec.ApplicationRoles(), role) {
+		return nil
+	}
+	return requireAdmin(r, "a secret other than the password of an application's role")
 }
 
 // requested returns the secret in the request's path, and notes it in the audit entry.
@@ -111,6 +126,7 @@ func (h handlers) list(w http.ResponseWriter, r *http.Request) error {
 			Owner:    a.ref.Owner,
 			Name:     a.ref.Name,
 			Keys:     []string{model.PasswordKey, model.UsernameKey},
+			Updated:  a.current().Since,
 			UsedBy:   []string{a.own.Cluster},
 			Revision: a.current().Revision,
 		})
@@ -134,7 +150,12 @@ func (h handlers) get(w http.ResponseWriter, r *http.Request) error {
 
 	out := api.SecretDetail{Meta: view.Meta}
 	var data Data
-	if a, ok := findAccount(view.State, ref); ok {
+	a, isAccount := findAccount(view.State, ref)
+	c, _ := view.State.Cluster(a.own.Cluster)
+	if err := CheckPasswordAccess(r, &c, a.own.User); err != nil {
+		return err
+	}
+	if isAccount {
 		out.Unconfirmed = h.live.isUnconfirmed(view.State, a)
 		server.SetAuditCluster(r.Context(), a.own.Cluster)
 		ref = a.ref
@@ -347,6 +368,7 @@ func (b *batch) setPassword(r *http.Request, a account, data Data, plan *api.Sec
 		}
 	}
 
+	row.Since = time.Now().UTC()
 	plan.Keys = []string{model.PasswordKey}
 	b.passwords = append(b.passwords, row)
 	b.commands = append(b.commands, fsm.PutSecrets{Secrets: []model.Secret{row}, Replace: true})
