@@ -49,7 +49,9 @@ func promote(v View, best *Member, reason string) Decision {
 	}
 	number := highestTimeline(v, next.History) + 1
 	lossy := next.Switchover != nil && next.Switchover.Lossy
-	if lossy {
+	if lossy && next.Switchover.From == "" { // with or without consent; see failoverAfterRestore
+		reason = "an operator chose it: " + reason
+	} else if lossy {
 		reason = "an operator accepted a loss: " + reason
 	}
 	next.Phase = model.Promoting

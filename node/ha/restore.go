@@ -14,7 +14,13 @@ const restoreGap = 100
 func failoverAfterRestore(v View, to *Member) Decision {
 	next := electionAfterRestore(v, to)
 	next.Switchover = &model.Switchover{To: to.Incarnation, Released: true, Lossy: true} // From is unknown
-	d := commit(v, next, model.SeverityError, model.EventFailoverManual, to.Incarnation,
+
+	// A warning tells the history that checkRestoreTarget has compared all instances.
+	severity := model.SeverityWarning
+	if v.Request.AllowDataLoss || v.Request.OldPrimaryIsDead {
+		severity = model.SeverityError
+	}
+	d := commit(v, next, severity, model.EventFailoverManual, to.Incarnation,
 		"operator requested a failover to %s", to.Instance)
 	d.Accepted = true
 	return d

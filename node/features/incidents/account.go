@@ -52,7 +52,7 @@ func (f *facts) incidents(limit int) []api.Incident {
 		all = append(all, a.tell())
 	}
 
-	all = append(all, f.emptyings(all)...)
+	all = slices.Concat(all, f.emptyings(all), f.changes())
 	slices.SortStableFunc(all, func(a, b api.Incident) int { return a.Began.Compare(b.Began) })
 	return all[max(0, len(all)-limit):]
 }
@@ -79,17 +79,23 @@ func (a *account) gather(until time.Time) {
 
 func (a *account) tell() api.Incident {
 	i := api.Incident{
-		Began:     a.from.Round(time.Millisecond),
-		Ongoing:   a.ongoing,
-		Estimated: a.isEstimated(),
-		Cause:     a.cause(),
-		Code:      a.code(),
-		Actions:   a.actions(),
-		Tasks:     a.tasks(),
-		Events:    a.related,
+		Began:        a.from.Round(time.Millisecond),
+		Ongoing:      a.ongoing,
+		BeganUnknown: a.ongoing && a.from.Equal(a.now),
+		RequestedBy:  a.requester(),
+		Estimated:    a.isEstimated(),
+		Cause:        a.cause(),
+		Code:         a.code(),
+		Actions:      a.actions(),
+		Tasks:        a.tasks(),
+		Events:       a.related,
 	}
 	i.Kind, i.Title = a.title()
-	i.Loss, i.LossReason = a.withUnlogged(a.loss())
+	i.Loss, i.LossReason = a.loss()
+	if stop, found := a.plannedStop(); found {
+		stop.retell(&i, a.evidence.has(model.EventPrimaryFailed, model.EventInstanceCrashed))
+	}
+	i.Loss, i.LossReason = a.withUnlogged(i.Loss, i.LossReason)
 
 	waited, text := a.wait()
 	i.WaitMs = waited.Milliseconds()
@@ -113,6 +119,8 @@ func (a *account) title() (api.IncidentKind, string) {
 		return api.IncidentOutage, "planned restart of " + a.former
 	case a.ongoing:
 		return api.IncidentOutage, "outage"
+	case a.evidence.has(model.EventRestoreReplaced):
+		return api.IncidentOperation, "replacement of the data"
 	case a.evidence.has(model.EventComparisonStarted):
 		return api.IncidentOutage, "restart of the host of " + a.former
 	case a.restarted():

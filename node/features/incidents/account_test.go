@@ -99,6 +99,17 @@ func createdFrom(source string) step {
 	}
 }
 
+// steadyFacts returns those of a cluster whose primary has always been shop-0.
+func steadyFacts() facts {
+	return facts{
+		now:        second(9000),
+		leadership: model.Leadership{Mode: model.Quorum, Phase: model.Steady, Serving: true},
+		records:    []model.TimelineRecord{{At: second(0), Epoch: 1, Primary: "a", State: model.TimelineSteady}},
+		instances:  []model.Instance{{Name: "shop-0", Incarnation: "a"}, {Name: "shop-1", Incarnation: "b"}},
+		problems:   health.CoreProblems(),
+	}
+}
+
 func TestAccounts(t *testing.T) {
 	failed := warning(100, model.EventPrimaryFailed, "shop-0", "no heartbeat; starting an election").
 		with(model.EventDetails{Cause: "no heartbeat"})
@@ -190,13 +201,7 @@ func TestAccounts(t *testing.T) {
 			`switchover from shop-0 to shop-1/asked/.*/none/.*`,
 		},
 	} {
-		f := facts{
-			now:        second(9000),
-			leadership: model.Leadership{Mode: model.Quorum, Phase: model.Steady, Serving: true},
-			records:    []model.TimelineRecord{{At: second(0), Epoch: 1, Primary: "a", State: model.TimelineSteady}},
-			instances:  []model.Instance{{Name: "shop-0", Incarnation: "a"}, {Name: "shop-1", Incarnation: "b"}},
-			problems:   health.CoreProblems(),
-		}
+		f := steadyFacts()
 		for _, apply := range c.steps {
 			apply(&f)
 		}

@@ -1,7 +1,7 @@
 // Package incidents measures the outages of a cluster, and tells each failover, switchover and outage as one item.
 //
-// An account is a pure function of the event log, the timeline records and the current status. It is computed when
-// somebody asks, so nothing is stored and no failover waits for it.
+// An account is a pure function of the event log, the timeline records, the operations, the audit log and the current
+// status. It is computed when somebody asks, so nothing is stored and no failover waits for it.
 package incidents
 
 import (
@@ -24,9 +24,10 @@ const defaultLimit = 20
 func New(env feature.Env, reporter backend.Reporter) feature.Feature {
 	route := server.Route{
 		Method: http.MethodGet, Path: "/clusters/{name}/incidents", Role: model.Viewer, Scope: server.ScopeCluster,
-		Handler: func(w http.ResponseWriter, r *http.Request) error { return list(w, r, reporter) },
+		MoreForOperators: true, // only servers have the audit log
+		Handler:          func(w http.ResponseWriter, r *http.Request) error { return list(w, r, reporter) },
 		Doc: server.Doc{
-			ID: "listIncidents", Summary: "Tell the failovers, switchovers and outages of a cluster",
+			ID: "listIncidents", Summary: "Tell the failovers, outages and operations that have stopped or changed a cluster",
 			Params:   []string{server.SinceDoc, "limit=20: how many of the latest to return; default 20, or all with since"},
 			Response: api.Incidents{},
 		},
@@ -54,6 +55,13 @@ func list(w http.ResponseWriter, r *http.Request, reporter backend.Reporter) err
 		status:   reporter.StatusFromLeader(r.Context(), view.State, c),
 		live:     live,
 		problems: health.AllProblems(reporter.Features.Health),
+
+		operations: view.State.Operations(c.Name),
+	}
+	for e := range view.State.AuditEntriesAfter(0) {
+		if e.Cluster == c.Name && (e.ClusterID == c.ID || e.ClusterID == "") {
+			f.audit = append(f.audit, e)
+		}
 	}
 
 	f.leadership, _ = view.State.Leadership(c.Name)

@@ -16,12 +16,16 @@ const auditWindow = time.Minute
 
 // loss says "none" only where a guarantee or an examination of the WAL supports that.
 func (a *account) loss() (api.DataLoss, string) {
-	accepted := func(r model.TimelineRecord) bool { return r.DataLossAccepted }
+	forced := slices.ContainsFunc(a.promotions, func(r model.TimelineRecord) bool { return r.DataLossAccepted })
+	request := a.evidence.of(model.EventFailoverManual).last()
+	withoutConsent := request.Severity == model.SeverityWarning // see ha.failoverAfterRestore
 	replaced := a.events.between(a.from, a.to).has(model.EventRestoreReplaced, model.EventClusterCreated,
 		model.EventMigrationCutover)
 	verdict, reason, reverted := a.lossByRevert()
 	switch {
-	case slices.ContainsFunc(a.promotions, accepted):
+	case forced && request.Kind != model.EventFailoverManual:
+		return api.DataLossPossible, "an operator chose the primary; the event log no longer has the request"
+	case forced && !withoutConsent:
 		return api.DataLossPossible, "an operator forced the failover and accepted a loss" + a.describeAcceptedLoss()
 	case reverted:
 		return verdict, reason
@@ -29,6 +33,9 @@ func (a *account) loss() (api.DataLoss, string) {
 		return api.DataLossUnknown, "the incident is not over"
 	case replaced:
 		return api.DataLossUnknown, "a restore, upgrade or cutover has replaced the data"
+	case forced:
+		return api.DataLossNone, "all instances answered, and none had later WAL than " + a.successor +
+			"; a revert of all those copies to snapshots would not show"
 	case a.handedOver():
 		return api.DataLossNone, a.successor + " had all WAL of " + a.former
 	case len(a.evidence) == 0 || len(a.promotions) != len(a.evidence.of(model.EventPrimarySteady)):

@@ -27,6 +27,8 @@ type facts struct {
 	status     api.ClusterStatus
 	live       []api.LiveStatus
 	problems   health.Catalog
+	operations []model.Operation  // oldest first
+	audit      []model.AuditEntry // of this cluster, oldest first; empty on an agent
 }
 
 // log is a list of events, oldest first.
@@ -72,7 +74,7 @@ type period struct {
 
 // periods returns one for each incident, oldest first.
 func (f *facts) periods() (merged []period) {
-	all := slices.Concat(f.elections(), f.timelines(), f.faults(), f.currentOutage())
+	all := slices.Concat(f.elections(), f.timelines(), f.faults(), f.plannedStops(), f.currentOutage())
 	slices.SortStableFunc(all, func(a, b period) int { return a.from.Compare(b.from) })
 
 	for _, p := range all {
