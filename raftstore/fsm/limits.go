@@ -43,7 +43,8 @@ func teamLimits(txn *memdb.Txn, team string) model.TeamLimits {
 }
 
 // CheckAllowed returns a CodeRefused error unless caller may have pgctl act on references for a team. An admin may name
-// anything. Others are confined to the team's allow list, the pools, what the team's clusters name already, and known.
+// anything. Others are confined to the team's allow list, the pools, the team's own instances, what its clusters name
+// already, and known.
 func (s *State) CheckAllowed(
 	caller model.Caller, team string, references []model.Reference, known ...model.Reference,
 ) error {
@@ -62,13 +63,29 @@ func (s *State) CheckAllowed(
 	for _, r := range references {
 		same := func(other model.Reference) bool { return other.Kind == r.Kind && other.Value == r.Value }
 		pooled := r.Kind == model.AddressReference && model.InPool(pools, r.Value)
-		if !pooled && !list.Includes(r) && !slices.ContainsFunc(known, same) {
+		if !pooled && !list.Includes(r) && !slices.ContainsFunc(known, same) && !s.isOwnServer(team, r) {
 			return model.Errorf(model.CodeRefused, "%s is not on the allow list of %s", r.Value, model.Owner(team).Describe()).
 				At(r.Field).WithHint("an admin can add it to %s of %q in the setting %s", r.Kind, cmp.Or(team, AnyTeam),
 				SettingTeamLimits)
 		}
 	}
 	return nil
+}
+
+// isOwnServer reports whether r is the address of an instance of a team, as in an import from another of its clusters.
+func (s *State) isOwnServer(team string, r model.Reference) bool {
+	for c := range s.Clusters() {
+		if c.Team != team || c.Deleted != nil || r.Kind != model.ServerReference {
+			continue
+		}
+		for i := range s.Instances(c.Name) {
+			host, _ := s.Host(i.Host)
+			if own := (model.Address{Host: host.Address, Port: c.Status.Port}); r.Value == own.String() {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // EffectiveLimits is like TeamLimits, with the defaults of the counts. The clusters without a team have none.

@@ -36,9 +36,10 @@ type pass struct {
 	before *fsm.State
 	commit string
 
-	planner *model.Caller // plans the clusters instead of the source, if it is set; only in a dry run
-	classes []model.Class // that the commit declares; they may not be stored yet when their members are planned
-	urgent  []string      // clusters that wait for no wave
+	planner *model.Caller    // plans the clusters instead of the source, if it is set; only in a dry run
+	classes []model.Class    // that the commit declares; they may not be stored yet when their members are planned
+	urgent  []string         // clusters that wait for no wave
+	renames map[string]error // see findRenames
 }
 
 // step is a difference between a file and the installation, and the request that removes it.
@@ -85,6 +86,7 @@ func (p *pass) apply(ctx context.Context, declared []Declaration, files []model.
 			p.classes = append(p.classes, declared[i].Classes...)
 		}
 	}
+	p.renames = p.findRenames(ctx, declared)
 	rolloutErr := p.beginRollout(ctx, declared, files)
 	for _, hasClasses := range []bool{true, false} { // classes precede their members
 		for i := range declared {
@@ -100,7 +102,7 @@ func (p *pass) apply(ctx context.Context, declared []Declaration, files []model.
 		return status
 	}
 
-	view := pruneView{sync: p.sync, declared: declared, files: status.Files}
+	view := pruneView{sync: p.sync, declared: declared, files: status.Files, renames: p.renames}
 	for c := range p.before.Clusters() {
 		if c.Source == p.claim().Source && c.Deleted == nil {
 			view.clusters = append(view.clusters, c.Name)
@@ -312,6 +314,10 @@ func (p *pass) planClusters(ctx context.Context, d *Declaration) (steps []step, 
 	}
 
 	for _, document := range documents {
+		if err := p.renames[document.Cluster.Name]; err != nil {
+			return nil, err
+		}
+
 		path := d.Path
 		text := d.Data // unlike an encoded cluster, it has the line numbers that errors should name
 		if len(documents) > 1 {

@@ -22,7 +22,8 @@ type pruneView struct {
 	clusters []string // that belong to the source and are not deleted
 	teams    []string // that the source has applied and that still exist
 	declared []Declaration
-	files    []model.GitFile // the results for declared, in the same order
+	files    []model.GitFile  // the results for declared, in the same order
+	renames  map[string]error // see pass.findRenames
 }
 
 // findOrphans returns what belongs to the source but is no longer declared. Those in state pending are to be deleted.
@@ -72,6 +73,9 @@ func (v pruneView) judge(kind, name string) model.GitOrphan {
 		return d.Err != nil && (d.Problem != "" || strings.Contains(d.Path, name) || bytes.Contains(d.Data, []byte(name)))
 	})
 	switch {
+	case kind == kindCluster && v.renames[name] != nil:
+		orphan.State = model.GitFailed
+		orphan.Message = v.renames[name].Error()
 	case suspect >= 0:
 		orphan.Message = "is kept, because it may be in " + v.files[suspect].Path
 	case !v.sync.Config.Prune:

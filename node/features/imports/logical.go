@@ -22,6 +22,14 @@ import (
 func (h handlers) planLogical(
 	ctx context.Context, state *fsm.State, request *api.ImportRequest,
 ) (api.ImportPlan, error) {
+	from, isSplit := state.Cluster(request.Cluster)
+	if isSplit {
+		members := memberAddresses(state, from.Name)
+		if err := checkSplit(&from, members, slices.Collect(state.Hosts()), request.Databases); err != nil {
+			return api.ImportPlan{}, err
+		}
+	}
+
 	login, err := source.ParseLogin(request.Credentials)
 	if err != nil {
 		return api.ImportPlan{}, model.Invalid("credentials", "%w", err)
@@ -33,19 +41,11 @@ func (h handlers) planLogical(
 			WithHint("it must admit %s from pgctl's hosts", login.User)
 	}
 
-	f := findings{obstacles: inspection.Obstacles, warnings: slices.Concat(inspection.Losses, inspection.Warnings)}
-	f.warnings = append(f.warnings, inspection.Identities...)
 	c := deriveSubscriber(request, &inspection, cmp.Or(request.Version, newestVersion(state, request.Instances)))
-	if major := inspection.Version / 10000; major > c.Spec.Version {
-		f.refuse("it runs PostgreSQL %d, which is newer than the cluster's %d", major, c.Spec.Version)
+	if isSplit {
+		c = splitOf(from, c, inspection.Databases)
 	}
-
-	if needed := inspection.Consents(c.Spec.Version); len(needed) > 0 {
-		f.warn("the copy will wait for pgctl migration retry: %s", model.DescribeConsents(needed))
-	} else if needed := inspection.Consents(inspection.Version / 10000); len(needed) > 0 {
-		f.warn("a cutover with --reverse may wait: %s", model.DescribeConsents(needed))
-	}
-
+	f := findingsOf(&inspection, c.Spec.Version)
 	to, err := h.findDestination(ctx, state, c)
 	if err != nil {
 		return api.ImportPlan{}, err
@@ -56,13 +56,42 @@ func (h handlers) planLogical(
 	}
 
 	proof, err := prove(ctx, request, logicalLogins(inspection.Databases))
+	if err == nil && isSplit && request.StoreSecrets {
+		err = h.storeSplitSecrets(ctx, state, request, c, proof)
+	}
 	if err != nil {
 		return api.ImportPlan{}, err
 	}
 
-	c.Spec.Parameters = f.carrySettings(inspection.Settings, to)
-	addReplication(c.Spec.Parameters, len(inspection.Databases))
-	f.warn("pg_hba.conf is not copied; add allowedSourceRanges and resources to the manifest")
+	if !isSplit {
+		c.Spec.Parameters = f.carrySettings(inspection.Settings, to)
+		addReplication(c.Spec.Parameters, len(inspection.Databases))
+		f.warn("pg_hba.conf is not copied; add allowedSourceRanges and resources to the manifest")
+	}
+	return f.logicalPlan(state, c, &inspection, proof)
+}
+
+// findingsOf returns what stands in the way of copying a source to a major version.
+func findingsOf(inspection *logical.Inspection, version int) findings {
+	f := findings{
+		obstacles: inspection.Obstacles,
+		warnings:  slices.Concat(inspection.Losses, inspection.Warnings, inspection.Identities),
+	}
+	if major := inspection.Version / 10000; major > version {
+		f.refuse("it runs PostgreSQL %d, which is newer than the cluster's %d", major, version)
+	}
+
+	if needed := inspection.Consents(version); len(needed) > 0 {
+		f.warn("the copy will wait for pgctl migration retry: %s", model.DescribeConsents(needed))
+	} else if needed := inspection.Consents(inspection.Version / 10000); len(needed) > 0 {
+		f.warn("a cutover with --reverse may wait: %s", model.DescribeConsents(needed))
+	}
+	return f
+}
+
+func (f *findings) logicalPlan(
+	state *fsm.State, c *model.Cluster, inspection *logical.Inspection, proof map[string]string,
+) (api.ImportPlan, error) {
 	text, err := manifest.Encode(c)
 	return api.ImportPlan{
 		Meta:     api.Meta{Index: state.Index()},

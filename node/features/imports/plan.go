@@ -24,6 +24,9 @@ import (
 func (h handlers) plan(w http.ResponseWriter, r *http.Request, request api.ImportRequest) error {
 	ctx := r.Context()
 	state := h.store.State()
+	if err := h.resolveSplit(ctx, state, &request); err != nil {
+		return err
+	}
 	server.SetAuditDetail(ctx, struct {
 		Name  string `json:"name"`
 		Hosts string `json:"hosts"`
