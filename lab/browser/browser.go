@@ -37,6 +37,12 @@ type Browser struct {
 // violates its content security policy.
 func Start(t testing.TB) *Browser {
 	t.Helper()
+	return StartWith(t, func(args ...string) *exec.Cmd { return exec.Command(args[0], args[1:]...) })
+}
+
+// StartWith is like Start, and lets command decide how Chromium runs, such as in another network namespace.
+func StartWith(t testing.TB, command func(args ...string) *exec.Cmd) *Browser {
+	t.Helper()
 	testscope.NeedsServer(t)
 	path, err := exec.LookPath("chromium")
 	if err != nil {
@@ -44,7 +50,7 @@ func Start(t testing.TB) *Browser {
 	}
 
 	dir := t.TempDir()
-	cmd := exec.Command(path, "--headless", "--remote-debugging-pipe", "--user-data-dir="+dir, "--no-first-run",
+	cmd := command(path, "--headless", "--remote-debugging-pipe", "--user-data-dir="+dir, "--no-first-run",
 		"--disable-gpu", "--disable-extensions", "--disable-background-networking", "--disable-component-update",
 		"--no-proxy-server", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.*", "--hide-scrollbars",
 		"--ignore-certificate-errors") // the daemons have a private CA
@@ -152,9 +158,10 @@ func (b *Browser) Resize(width, height int) {
 		Params{"width": width, "height": height, "deviceScaleFactor": 1, "mobile": false}, nil)
 }
 
-// Open navigates to url.
+// Open navigates to url. The present page cannot ask whether to leave.
 func (b *Browser) Open(url string) {
 	b.t.Helper()
+	_, _ = b.eval(`addEventListener("beforeunload", (e) => e.stopImmediatePropagation(), true)`) // it may be loading
 	b.Call("Page.navigate", Params{"url": url}, nil)
 }
 
@@ -293,10 +300,10 @@ func (b *Browser) mouse(kind, button string, fraction float64, element string) {
 		Params{"type": kind, "x": box.X + fraction*box.Width, "y": box.Y + box.Height/2, "button": button}, nil)
 }
 
-// Press presses a key, given as a character or as Enter, Escape, ArrowLeft or ArrowRight.
+// Press presses a key, given as a character or as Tab, Enter, Escape, ArrowLeft, ArrowRight or ArrowDown.
 func (b *Browser) Press(key string) {
 	b.t.Helper()
-	keyCodes := map[string]int{"Enter": 13, "Escape": 27, "ArrowLeft": 37, "ArrowRight": 39}
+	keyCodes := map[string]int{"Tab": 9, "Enter": 13, "Escape": 27, "ArrowLeft": 37, "ArrowRight": 39, "ArrowDown": 40}
 	code, isNamed := keyCodes[key]
 	text := ""
 	switch {

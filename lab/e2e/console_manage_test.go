@@ -378,12 +378,12 @@ func restoreInConsole(t *testing.T, c console, name, clone, target string) {
 	c.press(".menu", "Restore to a time")
 	c.Await(`$("dialog [type=datetime-local]")`)
 	c.Eval(`((input, value) => (input.value = value, input.dispatchEvent(new Event("input"))))(
-		$("dialog [type=datetime-local]"), (await import("./js/pages/editor/form.js")).LOCAL_TIME.format(%d))`,
+		$("dialog [type=datetime-local]"), (await import("./js/components/localtime.js")).LOCAL_TIME.format(%d))`,
 		moment.UnixMilli())
 	c.activate("dialog .option", "In place")
 	c.Screenshot("restore")
 	c.press("dialog", "Continue")
-	c.Await(`find("dialog .notice", %q) && $("dialog .danger").disabled`, moment.UTC().Format(time.RFC3339))
+	c.Await(`find("dialog .notice", %q) && $("dialog .danger").disabled`, moment.Format(time.DateTime))
 	c.Screenshot("restore-plan")
 	c.press("dialog", "Back")
 	c.activate("dialog .option", "As a new cluster")

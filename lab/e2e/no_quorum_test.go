@@ -117,6 +117,8 @@ func TestConsoleSaysThatThereIsNoQuorum(t *testing.T) {
 	c.Open(link)
 	c.Await(`find(".notice", "No Raft quorum")`)
 	c.Screenshot("no-quorum")
+	c.visit("/create")
+	c.Await(`find("footer button", "Create cluster").disabled`)
 
 	c.Open(c.text(`find(".notice a", "Runbook").href`))
 	c.Await(`find("h1", "No Raft quorum") && find("pre", "pgctl system raft recover")`)

@@ -11,7 +11,7 @@ import (
 
 // A cursor is a place in the merged logs of a cluster.
 type cursor struct {
-	Positions map[string]position `json:"positions"` // by instance
+	Positions map[string]position `json:"positions"` // by incarnation
 	// Since is where an instance without a position starts: one that is new, or has not been reachable.
 	Since time.Time `json:"since"`
 }

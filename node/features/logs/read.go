@@ -30,6 +30,10 @@ type query struct {
 	Severity string    `json:"severity,omitempty"`
 	Limit    int       `json:"limit"`
 
+	// These select an incarnation of Instance. Without them, the query is for its present one.
+	Cluster     string            `json:"cluster,omitempty"`
+	Incarnation model.Incarnation `json:"incarnation,omitempty"`
+
 	exporting bool
 }
 

@@ -79,6 +79,9 @@ func (r *Reader) Methods() map[string]peer.Method {
 func (r *Reader) readLocal(ctx context.Context, q query) (page, error) {
 	state := r.Store.State()
 	instance, ok := state.Instance(q.Instance)
+	if q.Incarnation != "" {
+		instance, ok = findIncarnation(state, q.Cluster, q.Incarnation)
+	}
 	if !ok || instance.Host != r.Host {
 		return page{}, model.Errorf(model.CodeUnavailable, "instance %s is not on host %s", q.Instance, r.Host)
 	}
@@ -158,8 +161,10 @@ func (r *Reader) readAll(
 	errs := make([]error, len(instances))
 	service.Each(instances, func(n int, i model.Instance) {
 		one := q
+		one.Cluster = i.Cluster
 		one.Instance = i.Name
-		if after, ok := c.Positions[i.Name]; ok {
+		one.Incarnation = i.Incarnation
+		if after, ok := c.Positions[string(i.Incarnation)]; ok {
 			one.After = &after
 		}
 		pages[n], errs[n] = r.read(ctx, state, i, one)
@@ -169,15 +174,17 @@ func (r *Reader) readAll(
 	var answers []page
 	for n, i := range instances {
 		if errs[n] != nil {
-			message := "cannot read the log on " + i.Host + ": " + errs[n].Error()
-			out.Problems = append(out.Problems, api.LogProblem{Instance: i.Name, Message: message})
+			problem := api.LogProblem{Instance: i.Name, Message: "cannot read the log on " + i.Host + ": " + errs[n].Error()}
+			if !slices.Contains(out.Problems, problem) { // of another incarnation
+				out.Problems = append(out.Problems, problem)
+			}
 			continue
 		}
 		if pages[n].Gap {
 			const message = "the log was rotated twice or replaced since the last read; entries may be missing"
 			out.Problems = append(out.Problems, api.LogProblem{Instance: i.Name, Message: message})
 		}
-		names = append(names, i.Name)
+		names = append(names, string(i.Incarnation))
 		answers = append(answers, pages[n])
 	}
 
@@ -188,14 +195,14 @@ func (r *Reader) readAll(
 	return out
 }
 
-// selectInstances returns the instances of a cluster, or only the named one if instance is not empty.
+// selectInstances returns the incarnations of a cluster, or only those of the named instance if that is not empty.
 func selectInstances(state *fsm.State, cluster, instance string) ([]model.Instance, error) {
 	if _, ok := state.Cluster(cluster); !ok {
 		return nil, model.Errorf(model.CodeNotFound, "there is no cluster %q", cluster).
 			WithHint("pgctl list shows all clusters")
 	}
 
-	instances := slices.DeleteFunc(slices.Collect(state.Instances(cluster)), func(i model.Instance) bool {
+	instances := slices.DeleteFunc(incarnations(state, cluster), func(i model.Instance) bool {
 		return instance != "" && i.Name != instance
 	})
 	if instance != "" && len(instances) == 0 {
@@ -203,6 +210,33 @@ func selectInstances(state *fsm.State, cluster, instance string) ([]model.Instan
 			WithHint("pgctl show %s lists its instances", cluster)
 	}
 	return instances, nil
+}
+
+// incarnations returns the instances of a cluster, and those that the last restore or upgrade has set aside on hosts
+// that still exist. People read the log of the replaced data to learn what went wrong.
+func incarnations(state *fsm.State, cluster string) []model.Instance {
+	all := slices.Collect(state.Instances(cluster))
+	c, _ := state.Cluster(cluster)
+	if len(c.Status.Replaced) == 0 {
+		return all
+	}
+
+	for _, old := range c.Status.Replaced[len(c.Status.Replaced)-1].Instances {
+		_, hasHost := state.Host(old.Host)
+		if hasHost && !slices.ContainsFunc(all, func(i model.Instance) bool { return i.Incarnation == old.Incarnation }) {
+			all = append(all, old)
+		}
+	}
+	return all
+}
+
+func findIncarnation(state *fsm.State, cluster string, incarnation model.Incarnation) (model.Instance, bool) {
+	for _, i := range incarnations(state, cluster) {
+		if i.Incarnation == incarnation {
+			return i, true
+		}
+	}
+	return model.Instance{}, false
 }
 
 func parseQuery(values url.Values, now time.Time) (q query, c cursor, err error) {

@@ -71,6 +71,7 @@ declare global {
     value?: T;
     error?: APIError;
     loadedAt?: number;
+    isOld: boolean;
     refresh(): void;
   }
 
@@ -109,7 +110,7 @@ declare global {
     body?: Exact<B, BodyOf<"POST", R>>,
   ) => Promise<ResultOf<"POST", R>>;
 
-  /** See clusterActions. */
+  /** See actionDialogs. */
   type Action<Values = {}> = (detail: Detail, values: Partial<Values>, set: Setter<Values>) => ActionDialog;
   type Setter<Values> = <K extends keyof Values>(name: K) => (value: Values[K]) => void;
 
@@ -120,6 +121,9 @@ declare global {
     danger?: boolean;
     confirmName?: boolean;
     disabled?: boolean;
+    /** Sends the request through a post that makes it a dry run. It returns the plan, or throws the refusal. */
+    trial?(post: Post): Promise<string[] | undefined>;
+    /** Resolves to a message, or to nothing if the dialog is to stay open. */
     run?(post: Post): Promise<string | void>;
   }
 }

@@ -1,8 +1,9 @@
 // Charts of values over time. The curves are an SVG that is stretched to its element; all text is HTML on top of it.
 
 import { h } from "../lib/dom.js";
-import { dateMinute, dateTime, duration, sentence, zone } from "../lib/format.js";
+import { dateMinute, dateTime, duration, zone } from "../lib/format.js";
 import { timeTicks, valueTicks } from "../lib/ticks.js";
+import { sentence } from "../lib/wording.js";
 
 const TIME_LABEL_PX = 56;
 const MARK_LABEL_PX = 84;

@@ -2,8 +2,9 @@
 
 import { may, request } from "../lib/api.js";
 import { h } from "../lib/dom.js";
-import { bytes, sentence } from "../lib/format.js";
+import { bytes } from "../lib/format.js";
 import { get, poll } from "../lib/poll.js";
+import { sentence } from "../lib/wording.js";
 import { plainTable } from "./table.js";
 import { card, closeDialog, dialog, empty, errorNotice, loaded, muted, notice } from "./widgets.js";
 

@@ -9,8 +9,11 @@ export function openMenu() {
   details.querySelector("button").focus();
 }
 
-/** A button that opens a list. An item is {label, run, danger}, or false to leave it out. */
-export function menu(label, items) {
+/**
+ * A button that opens a list. An item is {label, run, danger}, or false to leave it out. obstacle is the reason, if there
+ * is one, why none can be chosen.
+ */
+export function menu(label, items, obstacle) {
   /** @param {Record<string, any>} details */
   function close(details) {
     details.open = false;
@@ -37,7 +40,7 @@ export function menu(label, items) {
   });
   /** @param {{label: string, run(): void, danger?: boolean}} item */
   const button = ({ label, run, danger }) => h("button", {
-    key: label, type: "button", class: danger && "bad",
+    key: label, type: "button", class: danger && "bad", disabled: Boolean(obstacle),
     onmousedown: (event) => event.preventDefault(), // Safari would take the focus away, which closes the list
     onclick: (event) => {
       close(event.target.closest("details"));
@@ -45,5 +48,5 @@ export function menu(label, items) {
     },
   }, label);
   return h("details.menu", { onkeydown, rendered: closeOnBlur },
-    h("summary.button", label), h("div.card", items.filter(Boolean).map(button)));
+    h("summary.button", label), h("div.card", obstacle && h("p.muted", obstacle), items.filter(Boolean).map(button)));
 }

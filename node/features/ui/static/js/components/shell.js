@@ -2,8 +2,8 @@
 
 import { session } from "../lib/api.js";
 import { h } from "../lib/dom.js";
-import { sentence } from "../lib/format.js";
 import { toggleTheme } from "../lib/theme.js";
+import { sentence } from "../lib/wording.js";
 import { iconButton } from "./icons.js";
 import { dialog, helpLink, notice } from "./widgets.js";
 

@@ -1,13 +1,23 @@
 // Small building blocks. A tone is "good", "warn", "bad", "info" or "neutral".
 
+import { session } from "../lib/api.js";
 import { h } from "../lib/dom.js";
-import { clock, sentence } from "../lib/format.js";
+import { clock } from "../lib/format.js";
+import { fullSentence, sentence } from "../lib/wording.js";
 import { icon, iconButton } from "./icons.js";
 
 export const HEALTH_TONES = { down: "bad", degraded: "warn", creating: "info", healthy: "good", stopped: "neutral" };
 
 export const badge = (text, tone = "neutral") => h("span.badge", { class: tone }, text);
 export const status = (text, tone) => h("span.status", { class: tone }, text);
+
+/**
+ * Shows the health of a cluster as a badge or a status. A daemon without a quorum may be on the smaller side of a
+ * partition, while the cluster serves on the other.
+ */
+export const healthView = (show, health) =>
+  session.noQuorum ? show("Unknown", "neutral") : show(sentence(health), HEALTH_TONES[health]);
+
 export const muted = (...content) => h("span.muted", content);
 export const empty = (...content) => h("p.empty", content);
 
@@ -30,7 +40,7 @@ export const helpLink = (topic, text) => h("a", { href: `help/${topic}`, target:
  * @param {string} [note]
  */
 export const errorNotice = (error, note) =>
-  error && notice("bad", sentence(error.message), error.hint && sentence(error.hint) + ".", note);
+  error && notice("bad", sentence(error.message), fullSentence(error.hint), note);
 
 /**
  * Shows view(value) of a polled resource, with a notice while it cannot be refreshed.
@@ -38,10 +48,10 @@ export const errorNotice = (error, note) =>
  * @param {Resource<T>} resource
  * @param {(value: T) => View} view
  */
-export function loaded({ value, error, loadedAt }, view) {
+export function loaded({ value, error, loadedAt, isOld }, view) {
   return [
     errorNotice(error, value && loadedAt && `The data below is from ${clock(loadedAt)}.`),
-    value ? h("div.stack", { class: error && "stale" }, view(value)) : !error && empty("Loading…"),
+    value ? h("div.stack", { class: isOld && "stale" }, view(value)) : !error && empty("Loading…"),
   ];
 }
 

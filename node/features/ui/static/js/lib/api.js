@@ -7,7 +7,14 @@ const REFRESH = "pgctl.refresh";
 export class APIError extends Error {
   /** @param {API.Error} response */
   constructor({ code, message, field, hint, details }) {
+    const isAboutRevision = field === "revision"; // which the console sends by itself
+    const isOutdated = isAboutRevision && code === "conflict";
+    if (isAboutRevision) field = undefined;
+    if (isOutdated) hint = "look at the other change, and then make yours again";
+
     super(field ? `${field}: ${message}` : message);
+    /** Somebody else has changed the object since it was read. */
+    this.isOutdated = isOutdated;
     this.code = code;
     this.field = field;
     this.hint = hint;
@@ -75,6 +82,12 @@ const ROLES = ["viewer", "operator", "admin"];
 
 /** Reports whether the caller has a role. This only decides what is offered; the daemon checks every request. */
 export const may = (role) => ROLES.indexOf(session.caller?.role) >= ROLES.indexOf(role);
+
+/** Says why the caller cannot make a change that needs a role and a quorum, or returns undefined. */
+export function whyNot(role) {
+  if (!may(role)) return `This needs the ${role} role`;
+  return session.noQuorum ? `No change is possible: ${session.noQuorum}` : undefined;
+}
 
 /** Returns "?a=1&b=2" without the values that are empty, or "". */
 export function queryString(values = {}) {

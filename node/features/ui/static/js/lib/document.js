@@ -10,14 +10,17 @@ export function equal(a, b) {
   return JSON.stringify(a) === JSON.stringify(b);
 }
 
-/** Returns the value at a path such as "spec.volume.size", or undefined. */
-export const getIn = (document, path) => path.split(".").reduce(own, document);
+/** A path is text such as "spec.volume.size", or a list of keys, which may contain dots. */
+const keysOf = (path) => (Array.isArray(path) ? path : path.split("."));
+
+/** Returns the value at path, or undefined. */
+export const getIn = (document, path) => keysOf(path).reduce(own, document);
 
 /** Sets the value at path. undefined removes it, together with the mappings that this leaves empty. */
 export function setIn(document, path, value) {
-  const [key, ...rest] = path.split(".");
+  const [key, ...rest] = keysOf(path);
   if (value === undefined && getIn(document, path) === undefined) return document;
-  const result = { ...document, [key]: rest.length > 0 ? setIn(own(document, key), rest.join("."), value) : value };
+  const result = { ...document, [key]: rest.length > 0 ? setIn(own(document, key), rest, value) : value };
   if (result[key] === undefined) delete result[key];
   return Object.keys(result).length > 0 ? result : undefined;
 }

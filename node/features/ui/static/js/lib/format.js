@@ -11,10 +11,6 @@ export const compact = optional((n) => n.toLocaleString("en", { notation: "compa
 export const percent = optional((n) => `${rounded(n)}%`);
 export const count = (n, noun) => `${number(n)} ${noun}${n === 1 ? "" : "s"}`;
 
-// A program, parameter or instance keeps its spelling at the start of a sentence.
-const NAME = /^(pgctl|pgview|\w+_\w+|[\w-]+-\d+)\b/;
-export const sentence = (text) => (NAME.test(text) ? text : text.charAt(0).toUpperCase() + text.slice(1));
-
 /** Uses powers of 1024, with the unit names of pg_size_pretty. */
 export const bytes = optional((n) => {
   const units = ["B", "kB", "MB", "GB", "TB", "PB"];

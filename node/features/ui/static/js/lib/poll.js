@@ -1,11 +1,12 @@
 import { request } from "./api.js";
 
 const MAX_BACKOFF_MS = 10_000;
+const OVERDUE_MS = 4000; // a host that has lost its power sends no error
 
 /**
  * Calls load now and then at an interval, until the user leaves the page. It returns {value, error, loadedAt,
- * refresh}; value remains the last good one after an error. intervalMs may be a function, and Infinity waits for
- * refresh.
+ * isOld, refresh}. value remains the last good one after an error. isOld is true then, and while an answer is overdue.
+ * intervalMs may be a function, and Infinity waits for refresh.
  *
  * A call starts only after the previous result was drawn, which browsers postpone in a hidden tab. A slow or hidden
  * page therefore asks less often, instead of piling up requests.
@@ -23,6 +24,7 @@ export function poll(page, intervalMs, load, value) {
     value,
     error: undefined,
     loadedAt: undefined,
+    isOld: false,
     refresh() {
       requested = true;
       wake();
@@ -34,6 +36,10 @@ export function poll(page, intervalMs, load, value) {
     for (let failures = 0; !page.signal.aborted; ) {
       const started = performance.now();
       requested = false;
+      const overdue = setTimeout(() => {
+        resource.isOld = true;
+        page.update();
+      }, OVERDUE_MS);
       try {
         resource.value = await load();
         resource.error = undefined;
@@ -43,6 +49,8 @@ export function poll(page, intervalMs, load, value) {
         resource.error = error;
         failures++;
       }
+      clearTimeout(overdue);
+      resource.isOld = failures > 0;
       await page.update();
 
       const interval = typeof intervalMs === "function" ? intervalMs() : intervalMs;

@@ -1,11 +1,12 @@
 import { Table } from "../components/table.js";
 import {
-  badge, card, HEALTH_TONES, helpLink, loaded, matcher, muted, notice, searchBox, status,
+  badge, card, HEALTH_TONES, healthView, helpLink, loaded, matcher, muted, notice, searchBox, status,
 } from "../components/widgets.js";
 import { may, path } from "../lib/api.js";
 import { h } from "../lib/dom.js";
-import { bytes, dateTime, number, sentence } from "../lib/format.js";
+import { bytes, dateTime, number } from "../lib/format.js";
 import { get, poll } from "../lib/poll.js";
+import { fullSentence, sentence } from "../lib/wording.js";
 
 const LEVELS = Object.keys(HEALTH_TONES); // worst first
 const ONLY_INSTALLATION = { clusters: false };
@@ -18,7 +19,7 @@ const COLUMNS = [
   },
   {
     label: "Health", value: (c) => LEVELS.indexOf(c.health),
-    cell: (c) => status(sentence(c.health), HEALTH_TONES[c.health]),
+    cell: (c) => healthView(status, c.health),
   },
   { label: "Team", value: (c) => c.team },
   { label: "Primary", value: (c) => c.primary },
@@ -103,7 +104,7 @@ export function clustersPage(page) {
       }),
       may("operator") && h("a.button.primary", { href: "#/create" }, "Create cluster")),
     h("div.stack", installation.value?.problems.map((p) =>
-      notice("warn", sentence(p.message), ...[p.reason, p.hint].map((text) => text && sentence(text) + "."),
+      notice("warn", sentence(p.message), ...[p.reason, p.hint].map(fullSentence),
         helpLink(p.code, `Runbook: ${p.code}`)))),
     loaded(clusters, list),
   ];

@@ -4,6 +4,7 @@ import { path } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { dateTime } from "../lib/format.js";
 import { get, poll } from "../lib/poll.js";
+import { reworded } from "../lib/wording.js";
 
 const TONES = { error: "bad", warning: "warn", info: "neutral" };
 
@@ -23,7 +24,7 @@ export function eventList(page, cluster) {
     { label: "Severity", cell: (e) => status(e.severity, TONES[e.severity]) },
     !cluster && { label: "Cluster", cell: clusterLink },
     { label: "Host", cell: (e) => e.host },
-    { label: "Message", class: "wrap", cell: (e) => e.message },
+    { label: "Message", class: "wrap", cell: (e) => reworded(e.message) },
     { label: "Kind", class: "muted", cell: (e) => e.kind },
   ], { key: (e) => `${e.index}.${e.seq}`, empty: "No event matches." });
   if (cluster) table.limit = 15;

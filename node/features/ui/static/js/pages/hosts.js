@@ -6,11 +6,18 @@ import {
 } from "../components/widgets.js";
 import { may, queryString, session } from "../lib/api.js";
 import { h } from "../lib/dom.js";
-import { bytes, duration, number, sentence } from "../lib/format.js";
+import { bytes, duration, number } from "../lib/format.js";
 import { get, poll } from "../lib/poll.js";
+import { sentence } from "../lib/wording.js";
 
 /** The age of a heartbeat beyond which its content is not shown as current. */
-export const SILENT_MS = 5000;
+const SILENT_MS = 5000;
+
+/**
+ * Reports whether the status of an instance still describes the present.
+ * @param {API.LiveStatus} live
+ */
+export const isCurrent = (live) => live?.ageMs < SILENT_MS && live.state !== "unreachable";
 
 /** @param {API.HostDetail} host */
 export const isUp = (host) => host.state === "up" || host.state === "busy";

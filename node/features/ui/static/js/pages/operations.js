@@ -4,6 +4,7 @@ import { may, path, request } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { bytes, dateTime, duration, rate } from "../lib/format.js";
 import { get, poll } from "../lib/poll.js";
+import { reworded } from "../lib/wording.js";
 import { rolloutList } from "./rollouts.js";
 
 const TONES = { pending: "neutral", running: "info", succeeded: "good", failed: "bad", canceled: "neutral" };
@@ -22,9 +23,9 @@ export function detail({ error, result, wait, step, progress: p }) {
     p.secondsLeft && `${duration(p.secondsLeft * 1000)} left`,
   ];
   return [
-    error && result && `${result}; `,
-    error?.message ?? result ?? wait?.message ?? step ?? "about to begin",
-    error?.hint && ` (${error.hint})`,
+    error && result && `${reworded(result)}; `,
+    reworded(error?.message ?? result ?? wait?.message ?? step ?? "about to begin"),
+    error?.hint && ` (${reworded(error.hint)})`,
     p && `: ${figures.filter(Boolean).join(", ")}`,
     p?.total >= p?.done && meter(p.done / p.total),
   ];

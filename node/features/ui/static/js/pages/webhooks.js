@@ -7,8 +7,9 @@ import {
 } from "../components/widgets.js";
 import { may, request, session } from "../lib/api.js";
 import { h } from "../lib/dom.js";
-import { dateTime, sentence } from "../lib/format.js";
+import { dateTime } from "../lib/format.js";
 import { get, poll } from "../lib/poll.js";
+import { sentence } from "../lib/wording.js";
 
 const INSTALLATION = "_installation";
 const FORMATS = [["slack", "Slack or Mattermost"], ["alertmanager", "Alertmanager"], ["json", "JSON"]];

@@ -1,115 +1,44 @@
 // What an operator can do to a cluster. Each action asks in a dialog first, and the daemon checks the caller's rights.
 
-import { iconButton } from "../../components/icons.js";
+import { LOCAL_TIME, occurrenceChoice, timeZone } from "../../components/localtime.js";
 import { menu } from "../../components/menu.js";
-import { closeDialog, dialog, errorNotice, muted, notice, select, toggle } from "../../components/widgets.js";
-import { path, queryString, request, session } from "../../lib/api.js";
+import { errorNotice, muted, notice, select, toggle } from "../../components/widgets.js";
+import { path, queryString, request, whyNot } from "../../lib/api.js";
 import { h } from "../../lib/dom.js";
-import { bytes, dateTime, sentence } from "../../lib/format.js";
-import { LOCAL_TIME, timeZone } from "../editor/form.js";
+import { bytes, dateTime } from "../../lib/format.js";
+import { fullSentence, sentence } from "../../lib/wording.js";
 import { describeSource } from "../editor/source.js";
-import { isUp } from "../hosts.js";
+import { isCurrent, isUp } from "../hosts.js";
 import { hasBackups, windowStart } from "./backups.js";
 import { undoChange } from "./changes.js";
 import { lockoutNotice } from "./clients.js";
-import { addDatabase } from "./databases.js";
-
-/** Shows a message on the page of a cluster that is opened next. */
-export const announce = (message) => (session.memory.announcement = { message });
+import { actionDialogs } from "./dialog.js";
 
 /**
- * Returns the views {buttons, backupButtons, drillButton, scrubButton, undoButton, databaseButton, view}.
- * An action is a function (detail, values, set) that describes its dialog as
- * {title, body, label, danger, confirmName, disabled, run}. values holds the user's choices, and set(name) returns a
- * function that changes one. run(post) resolves to a message, or to nothing if the dialog is to stay open.
+ * Returns what actionDialogs does, and the views {buttons, backupButtons, drillButton, scrubButton, undoButton}.
  * @param {Page} page
  * @param {Resource<Detail>} cluster
  */
 export function clusterActions(page, cluster) {
-  /** @type {Post} */
-  const post = (route, body) => request("POST", route, { params: /** @type {any} */ (page.params), body });
-  /** @type {{action: Action<any>, values: Record<string, unknown>, busy?: boolean, error?: APIError}} */
-  let current;
-  /** @type {{message?: string, error?: APIError}} */
-  let result = session.memory.announcement;
-  session.memory.announcement = undefined;
-  const change = (fn) => (...args) => {
-    fn(...args);
-    page.update();
-  };
-  const open = change((action) => (current = { action, values: {} }));
-
-  /**
-   * @param {ViewEvent} event
-   * @param {typeof current} state
-   */
-  async function submit(event, state, run) {
-    event.preventDefault();
-    if (state.busy) return;
-    const element = event.target.closest("dialog");
-    state.busy = true;
-    state.error = undefined;
-    page.update();
-    const message = await run(post).catch((error) => {
-      state.error = error;
-    });
-    state.busy = Boolean(message); // until the dialog has closed
-    if (message || (state.error && state !== current)) result = { message, error: state.error };
-    if (message) element.close();
-    cluster.refresh();
-    page.update();
-  }
-
-  /** @param {typeof current} state */
-  function actionDialog(state) {
-    const set = (name) => change((value) => (state.values[name] = value));
-    const { title, body, label, danger, confirmName, disabled, run } = state.action(cluster.value, state.values, set);
-    const isBlocked = state.busy || disabled || (confirmName && state.values.name !== page.params.name);
-    const onclose = change(() => {
-      if (state === current) current = undefined;
-    });
-    return dialog({ title, onclose },
-      h("form.stack", { onsubmit: (event) => submit(event, state, run) },
-        h("div.stack", body),
-        confirmName && nameInput(page.params.name, set("name")),
-        errorNotice(state.error),
-        h("footer",
-          state.values.plan && h("button", { type: "button", onclick: () => set("plan")(undefined) }, "Back"),
-          h("button", { type: "button", autofocus: true, onclick: closeDialog }, "Cancel"),
-          run && h("button", { class: danger ? "danger" : "primary", disabled: Boolean(isBlocked) }, label))));
-  }
-
-  const view = () => [
-    result && h("div.result", errorNotice(result.error) || notice("good", sentence(result.message)),
-      iconButton("close", "Dismiss", change(() => (result = undefined)))),
-    current && actionDialog(current),
-  ];
-  const backupButtons = () => [
-    h("button", { onclick: () => open(restore) }, "Restore to a time…"),
-    h("button", { onclick: () => open(backUp) }, "Back up now…"),
-  ];
+  const dialogs = actionDialogs(page, cluster);
+  const { button } = dialogs;
+  const backupButtons = () => [button("Restore to a time", restore), button("Back up now", backUp)];
   /** @param {API.BaseBackup} backup */
-  const drillButton = (backup) =>
-    h("button", { "aria-label": `Verify backup ${backup.id}`, onclick: () => open(drill(backup)) }, "Verify…");
-  const scrubButton = () => h("button", { onclick: () => open(scrub) }, "Scrub now…");
+  const drillButton = (backup) => button("Verify", drill(backup), { "aria-label": `Verify backup ${backup.id}` });
+  const scrubButton = () => button("Scrub now", scrub);
   /** @param {API.DataChange} c */
-  const undoButton = (c) => h("button",
-    { "aria-label": `Undo the change of ${c.object ?? c.database}`, onclick: () => open(undoChange(c)) }, "Undo…");
-  const databaseButton = () => h("button", { onclick: () => open(addDatabase) }, "Add a database…");
-  const buttons = () => headerButtons(cluster.value, open);
-  return { buttons, backupButtons, drillButton, scrubButton, undoButton, databaseButton, view };
+  const undoButton = (c) =>
+    button("Undo", undoChange(c), { "aria-label": `Undo the change of ${c.object ?? c.database}` });
+  const buttons = () => headerButtons(cluster.value, dialogs);
+  return { ...dialogs, buttons, backupButtons, drillButton, scrubButton, undoButton };
 }
 
-const nameInput = (name, onchange) =>
-  h("label.field", h("span", "Type ", h("code", name), " to confirm"),
-    h("input", {
-      name: "confirmation", autofocus: true, autocomplete: "off", spellcheck: "false",
-      oninput: (event) => onchange(event.target.value.trim()), rendered: (input, isNew) => isNew && input.focus(),
-    }));
-
-/** @param {Detail} detail */
-function headerButtons({ cluster: c, leadership, instances, status, lastRestore }, open) {
-  if (c.deleted) return h("button", { onclick: () => open(undelete) }, "Undelete…");
+/**
+ * @param {Detail} detail
+ * @param {ReturnType<typeof actionDialogs>} dialogs
+ */
+function headerButtons({ cluster: c, leadership, instances, status, lastRestore }, { open, button }) {
+  if (c.deleted) return button("Undelete", undelete);
   const item = (label, action) => ({ label: label + "…", run: () => open(action), danger: action === remove });
   const last = c.status.replaced?.at(-1);
   const wasRestored = last && (last.version ?? c.spec.version) === c.spec.version; // as opposed to upgraded
@@ -127,16 +56,23 @@ function headerButtons({ cluster: c, leadership, instances, status, lastRestore 
         item(c.status.migration.reversed ? "Roll the cutover back" : "Cut over", cutOver),
       isRunning && hasBackups(c) && item("Back up now", backUp),
       { label: "Clone…", run: () => (location.hash = path`/clusters/${c.name}/clone`) },
+      c.spec.clone?.cluster && item(`Refresh from ${c.spec.clone.cluster}`, refresh),
       hasBackups(c) && item("Restore to a time", restore),
       (c.status.restore || wasRestored) && !wasUndone && item("Undo the restore", undoRestore),
       wasRestored && wasUndone && item("Take back the undo", takeBackUndo),
       item("Delete", remove),
-    ]),
+    ], whyNot("operator")),
   ];
 }
 
-/** @type {(body: API.MaintenanceRequest) => ActionDialog["run"]} */
-const order = (body) => async (post) => (await post("/clusters/{name}/maintenance", body)).message;
+/** @type {(send: (post: Post) => Promise<API.ChangeResult>) => Pick<ActionDialog, "trial" | "run">} */
+const tried = (send) => ({
+  trial: async (post) => (await send(post)).plan,
+  run: async (post) => (await send(post)).message,
+});
+
+/** @param {API.MaintenanceRequest} body */
+const order = (body) => tried((post) => post("/clusters/{name}/maintenance", body));
 
 /**
  * Offers to act outside the maintenance window, if that is closed.
@@ -148,11 +84,19 @@ const windowOverride = ({ maintenance: m }, values, set) => m?.nextWindow && [
   toggle("Do not wait for the window", Boolean(values.now), set("now")),
 ];
 
+/** @param {API.LiveStatus} live */
+function standbyState(live) {
+  if (!isCurrent(live)) return "does not answer";
+  return live.streaming ? `lag ${bytes(live.lagBytes)}` : "not streaming";
+}
+
 /** @type {Action<{to: string, now: boolean}>} */
 function switchover({ cluster, instances, status }, values, set) {
   const standbys = instances.filter((i) => i.name !== status.primary)
-    .map((i) => [i.name, `${i.name} on ${i.host}, lag ${bytes(i.live?.lagBytes)}`]);
+    .map((i) => [i.name, `${i.name} on ${i.host}, ${standbyState(i.live)}`]);
   const body = { to: values.to || undefined, now: values.now || undefined };
+  const waitsForWindow = status.maintenance?.nextWindow && !values.now;
+  const { trial, run } = tried((post) => post("/clusters/{name}/switchover", body));
   return {
     title: `Switch over ${cluster.name}`, label: "Switch over",
     body: [
@@ -161,8 +105,7 @@ function switchover({ cluster, instances, status }, values, set) {
         select("New primary", [["", "The best standby"], ...standbys], values.to, set("to"))),
       windowOverride(status, values, set),
     ],
-    disabled: status.maintenance?.nextWindow && !values.now,
-    run: async (post) => (await post("/clusters/{name}/switchover", body)).message,
+    disabled: waitsForWindow, trial: waitsForWindow ? undefined : trial, run,
   };
 }
 
@@ -186,7 +129,7 @@ function cutOver({ cluster: { name, status: { migration: m } } }, values, set) {
   return {
     title: `Cut over ${name}`, label: plan ? "Cut over" : "Show the plan",
     body: plan ? [
-      h("p", sentence(plan.summary) + "."),
+      h("p", fullSentence(plan.summary)),
       h("ol", (plan.steps ?? []).map((step) => h("li", sentence(step)))),
       h("ul", (plan.notes ?? []).map((note) => h("li", sentence(note)))),
       ...differing.map((object) => toggle(`Accept that ${object} differs`, accept.includes(object), set(`accept ${object}`))),
@@ -217,7 +160,7 @@ function restart({ cluster, instances, status }, values, set) {
       toggle("Only instances with parameters that need a restart", Boolean(values.pending), set("pending")),
       windowOverride(status, values, set),
     ],
-    run: order({ action: "restart", rolling, pending: values.pending, now: values.now || undefined }),
+    ...order({ action: "restart", rolling, pending: values.pending, now: values.now || undefined }),
   };
 }
 
@@ -225,10 +168,10 @@ function restart({ cluster, instances, status }, values, set) {
 function pause({ cluster, leadership }, values) {
   values.resume ??= Boolean(leadership.paused); // the dialog must not turn into its opposite while it is open
   return values.resume ? {
-    title: `Resume automatic failover of ${cluster.name}`, label: "Resume", run: order({ action: "resume" }),
+    title: `Resume automatic failover of ${cluster.name}`, label: "Resume", ...order({ action: "resume" }),
     body: h("p", "A failed primary is replaced again, and pending restarts proceed."),
   } : {
-    title: `Pause automatic failover of ${cluster.name}`, label: "Pause", run: order({ action: "pause" }),
+    title: `Pause automatic failover of ${cluster.name}`, label: "Pause", ...order({ action: "pause" }),
     body: h("p", "PostgreSQL keeps running, but a failed primary is not replaced and nothing is restarted until you ",
       "resume. To stop the cluster, edit it and set the number of instances to 0."),
   };
@@ -239,7 +182,7 @@ const startMaintenance = ({ cluster, status }) => ({
   title: `Start the maintenance of ${cluster.name} now`, label: "Start now", danger: true,
   body: [h("p", "This work no longer waits, and can disconnect clients:"),
     h("ul", status.maintenance?.pending?.map((text) => h("li", sentence(text))))],
-  run: order({ action: "start" }),
+  ...order({ action: "start" }),
 });
 
 /**
@@ -304,6 +247,13 @@ const backUp = ({ cluster }) => ({
   run: (post) => post("/clusters/{name}/backups").then(() => "the backup has been requested"),
 });
 
+/** @type {Action} */
+const refresh = ({ cluster }) => ({
+  title: `Refresh ${cluster.name} from ${cluster.spec.clone.cluster}`, label: "Refresh", danger: true, confirmName: true,
+  body: h("p", `The data of ${cluster.name} is replaced. Its addresses and passwords stay.`),
+  ...tried((post) => post("/clusters/{name}/refresh")),
+});
+
 /** @type {(backup: API.BaseBackup) => Action} */
 const drill = ({ id }) => ({ cluster }) => ({
   title: `Verify backup ${id}`, label: "Verify",
@@ -323,12 +273,20 @@ const ALREADY_UNDONE = "Somebody has already asked to undo the restore, so nothi
 
 /** @typedef {{plan?: API.RestorePlan, body?: API.RestoreRequest, name?: string}} PlannedRestore */
 
-/** @type {Action<PlannedRestore & {time: string, inPlace: boolean, useStandby: boolean, salvage: boolean}>} */
+/**
+ * @type {Action<PlannedRestore & Record<"time" | "typed", string> &
+ *   Record<"inPlace" | "useStandby" | "salvage", boolean>>}
+ */
 function restore(detail, values, set) {
   const { name } = detail.cluster;
   if (values.plan) return confirmRestore(name, values);
-  values.time ??= LOCAL_TIME.format(Date.now());
-  const time = LOCAL_TIME.parse(values.time);
+  values.time ??= new Date().toISOString().replace(/\.\d+/, "");
+  values.typed ??= LOCAL_TIME.format(values.time);
+  const { time } = values;
+  function setTyped(text) {
+    values.typed = text;
+    set("time")(LOCAL_TIME.parse(text) ?? "");
+  }
   const oldest = detail.status.recoveryWindows?.[0];
   const option = (inPlace, label, note) => h("label.option",
     h("input", {
@@ -340,12 +298,13 @@ function restore(detail, values, set) {
     body: [
       h("label.field", `Point in time (${timeZone()})`,
         h("input", {
-          type: "datetime-local", step: 1, required: true, autofocus: true, value: values.time,
-          oninput: (event) => set("time")(event.target.value),
+          type: "datetime-local", step: 1, required: true, autofocus: true, value: values.typed,
+          oninput: (event) => setTyped(event.target.value),
         }),
         h("span.help",
           oldest ? `The current backups reach back to ${dateTime(windowStart(oldest))}.` : "There is no backup yet.",
           " The Backups tab shows any earlier periods.")),
+      occurrenceChoice(time, set("time")),
       h("div.options", { role: "radiogroup", "aria-label": "Target" },
         option(false, "As a new cluster", `${name} keeps running`),
         option(true, "In place", `${name} keeps running until the new data replaces its own`)),

@@ -3,8 +3,9 @@
 import { plainTable } from "../../components/table.js";
 import { badge, card, codeBlock, empty, loaded, muted } from "../../components/widgets.js";
 import { h } from "../../lib/dom.js";
-import { clock, sentence } from "../../lib/format.js";
+import { clock } from "../../lib/format.js";
 import { get, poll } from "../../lib/poll.js";
+import { sentence } from "../../lib/wording.js";
 
 /**
  * As api.AdviceKind.

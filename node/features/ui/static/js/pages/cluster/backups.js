@@ -2,8 +2,9 @@ import { plainTable } from "../../components/table.js";
 import { badge, card, empty, figure, muted, notice } from "../../components/widgets.js";
 import { may, path } from "../../lib/api.js";
 import { h } from "../../lib/dom.js";
-import { bytes, count, dateMinute, dateTime, duration, sentence } from "../../lib/format.js";
+import { bytes, count, dateMinute, dateTime, duration } from "../../lib/format.js";
 import { get, poll } from "../../lib/poll.js";
+import { sentence } from "../../lib/wording.js";
 import { detail } from "../operations.js";
 import { earlierBackups } from "./history.js";
 

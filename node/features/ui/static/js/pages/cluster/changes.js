@@ -4,8 +4,9 @@ import { plainTable } from "../../components/table.js";
 import { badge, card, empty, errorNotice, loaded, muted, notice, segments } from "../../components/widgets.js";
 import { may, path, request } from "../../lib/api.js";
 import { h } from "../../lib/dom.js";
-import { bytes, dateTime, sentence } from "../../lib/format.js";
+import { bytes, dateTime } from "../../lib/format.js";
 import { get, poll } from "../../lib/poll.js";
+import { sentence } from "../../lib/wording.js";
 import { detail } from "../operations.js";
 import { hasBackups } from "./backups.js";
 
@@ -115,7 +116,7 @@ function timeline(windows, changes, since) {
 }
 
 /**
- * The action, as in actions.js, that brings back what a change has destroyed.
+ * The action, as in dialog.js, that brings back what a change has destroyed.
  * @type {(change: API.DataChange) => Action<{loading: Promise<void>, proposal: API.RestorePlan, error: APIError}>}
  */
 export const undoChange = (change) => ({ cluster }, values, set) => {

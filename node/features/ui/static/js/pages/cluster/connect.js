@@ -3,10 +3,11 @@ import {
 } from "../../components/widgets.js";
 import { may } from "../../lib/api.js";
 import { h } from "../../lib/dom.js";
-import { sentence } from "../../lib/format.js";
 import { get, poll } from "../../lib/poll.js";
+import { sentence } from "../../lib/wording.js";
 
 const DRIVERS = ["libpq", "jdbc", "pgx", "asyncpg", "node-postgres", "postgres.js"];
+const ADDRESSES = [["", "Best address"], ["vip", "Virtual IP"], ["dns", "DNS name"], ["hosts", "List of hosts"]];
 
 /** @param {API.DSN} value */
 function withPassword({ driver, dsn }, password) {
@@ -73,15 +74,18 @@ export function connectCard(page, cluster, existing) {
   function body(value) {
     if (value.ca?.problem) return notice("warn", "No string can verify the server", sentence(value.ca.problem));
     const isRevealed = secret.user === value.user;
+    const role = value.user === "postgres" ? "admin" : "operator";
     const command = h("code", `pgctl role password ${page.params.name} ${value.user}`);
     return [
       codeBlock(isRevealed ? withPassword(value, secret.password) : value.dsn),
       h("div.stack", value.ca && caNotice(value), value.warnings?.map((warning) => notice("warn", sentence(warning))),
+        isRevealed && secret.newerLogin &&
+          notice("info", `A rotation has added the login ${secret.newerLogin}`, "Choose that role for new applications."),
         errorNotice(secret.error)),
-      may("admin")
+      may(role)
         ? h("p", h("button.link", { onclick: isRevealed ? hide : () => reveal(value.user) },
           isRevealed ? "Hide the password" : "Include the password"), !isRevealed && muted(", or run ", command))
-        : muted("Reading the password needs the admin role: ", command),
+        : muted(`Reading this password needs the ${role} role.`),
     ];
   }
   return () => {
@@ -95,7 +99,8 @@ export function connectCard(page, cluster, existing) {
       segments("Target", [[false, "Read-write"], [true, "Read-only"]], query.replica, set("replica")),
       database && select("Database", options("Database", [...databases, database]), database, setDatabase),
       database && select("User", options("Role", [...roles, user, "postgres"]), user, set("user")),
+      select("Address", ADDRESSES, query.via, set("via")),
       select("Driver", DRIVERS.map((driver) => [driver, driver]), query.driver, set("driver")),
-    ], h("div.body", loaded(dsn, body)));
+    ], h("div.body", dsn.error?.code === "refused" ? errorNotice(dsn.error) : loaded(dsn, body)));
   };
 }

@@ -1,11 +1,12 @@
 // The header and the tabs of a cluster.
 
 import { openMenu } from "../../components/menu.js";
-import { badge, HEALTH_TONES, loaded, muted } from "../../components/widgets.js";
+import { badge, healthView, loaded, muted } from "../../components/widgets.js";
 import { may, path, session } from "../../lib/api.js";
 import { h } from "../../lib/dom.js";
-import { sentence } from "../../lib/format.js";
+import { clock } from "../../lib/format.js";
 import { get, poll } from "../../lib/poll.js";
+import { reworded } from "../../lib/wording.js";
 import { describeSource, sourceKind } from "../editor/source.js";
 import { clusterActions } from "./actions.js";
 import { ownerKind } from "./manifest.js";
@@ -21,6 +22,16 @@ export async function loadDetail(page, name) {
   const operations = detail.cluster.status.replaced ? (await get(page, "/operations", { cluster: name })).operations : [];
   return { ...detail, status, lastRestore: operations.findLast(({ kind }) => kind === "restore") };
 }
+
+/** @param {Resource<Detail>} cluster */
+const healthBadge = ({ value: { status }, isOld, loadedAt }) =>
+  isOld ? badge(`Was ${status.health} at ${clock(loadedAt)}`) : healthView(badge, status.health);
+
+/**
+ * Scrolls a row of tabs that is wider than the screen to one of them.
+ * @param {Record<string, any>} tab
+ */
+const reveal = (tab) => tab.scrollIntoView({ block: "nearest", inline: "center" });
 
 /**
  * Shows the tab `selected`. A tab is a function (page, cluster, actions) that returns {view, keys}. It is called once
@@ -55,13 +66,16 @@ export function clusterPage(page, tabs, selected) {
       h("div.page-header",
         h("div.heading",
           h("h1", name),
-          status && badge(sentence(status.health), HEALTH_TONES[status.health]),
+          status && healthBadge(cluster),
           source && h("span", { title: `Managed by ${describeSource(source)}` }, badge(sourceKind(source), "info")),
           formerOwner && h("a", { href: `#${base}/manifest` }, badge(`Adopted from ${ownerKind(formerOwner)}`)),
-          status && muted(status.summary)),
+          status && !cluster.isOld && !session.noQuorum && muted(reworded(status.summary))),
         status && may("operator") && h("div.actions", actions.buttons()),
         h("nav.tabs", { "aria-label": "Cluster" }, tabs.map((t) =>
-          h("a", { href: "#" + base + t.path, "aria-current": t === selected ? "page" : null }, t.label)))),
+          h("a", {
+            href: "#" + base + t.path, "aria-current": t === selected ? "page" : null,
+            rendered: (link, isNew) => isNew && t === selected && requestAnimationFrame(() => reveal(link)),
+          }, t.label)))),
       actions.view(),
       loaded(cluster, body),
     ];

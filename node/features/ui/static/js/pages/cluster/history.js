@@ -1,7 +1,8 @@
 import { plainTable } from "../../components/table.js";
 import { card, muted } from "../../components/widgets.js";
-import { dateTime, sentence } from "../../lib/format.js";
+import { dateTime } from "../../lib/format.js";
 import { get, poll } from "../../lib/poll.js";
+import { sentence } from "../../lib/wording.js";
 
 // As in model.SeriesEnd.
 const ENDS = {

@@ -4,8 +4,9 @@ import { leftoverList } from "../../components/leftovers.js";
 import { plainTable } from "../../components/table.js";
 import { badge, card, empty, loaded, muted } from "../../components/widgets.js";
 import { h } from "../../lib/dom.js";
-import { count, dateTime, preciseTime, sentence } from "../../lib/format.js";
+import { count, dateTime, preciseTime } from "../../lib/format.js";
 import { get, poll } from "../../lib/poll.js";
+import { reworded, sentence } from "../../lib/wording.js";
 
 const LOSS_TONES = { none: "good", possible: "warn", unknown: "neutral" };
 const PAGE_SIZE = 5;
@@ -14,7 +15,7 @@ const PAGE_SIZE = 5;
 const EVENT_COLUMNS = [
   { label: "Time", class: "muted", cell: (e) => preciseTime(e.at) },
   { label: "Event", cell: (e) => e.kind },
-  { label: "Message", class: "wrap", cell: (e) => e.message },
+  { label: "Message", class: "wrap", cell: (e) => reworded(e.message) },
 ];
 
 /** @type {Tab} */
@@ -40,13 +41,15 @@ export function historyTab(page) {
 /** @param {API.Incident} i */
 function incidentCard(i) {
   const fact = (label, ...content) => [h("dt", label), h("dd", content)];
-  const lines = (all, none) => all?.map((text) => h("div", text)) ?? muted(none);
+  const lines = (all, none) => all?.map((text) => h("div", reworded(text))) ?? muted(none);
   return h("div.incident", { key: i.events?.[0].index },
-    card(sentence(i.title), [i.ongoing && badge("Still going on", "bad"), muted(dateTime(i.began))],
+    card(sentence(i.title),
+      [i.ongoing && badge("Still going on", "bad"), muted(dateTime(i.beganUnknown ? null : i.began))],
       h("dl.facts.body",
-        fact("Cause", i.cause),
-        fact("Clients", i.wait),
-        fact("Data loss", badge(i.loss, LOSS_TONES[i.loss]), " ", i.lossReason),
+        fact("Cause", reworded(i.cause)),
+        i.requestedBy && fact("Asked by", i.requestedBy),
+        fact("Clients", reworded(i.wait)),
+        fact("Data loss", badge(i.loss, LOSS_TONES[i.loss]), " ", reworded(i.lossReason)),
         fact("What pgctl did", lines(i.actions, "no action is recorded")),
         fact("Left to do", lines(i.tasks, "nothing"))),
       i.events && h("details", h("summary", count(i.events.length, "event")), plainTable(EVENT_COLUMNS, i.events))));

@@ -4,7 +4,8 @@ import { ChartGroup, MARKS } from "../../components/chart.js";
 import { plainTable } from "../../components/table.js";
 import { card, codeBlock, dialog, empty, loaded, muted, segments, select } from "../../components/widgets.js";
 import { h } from "../../lib/dom.js";
-import { compact, dateMinute, dateTime, duration, MISSING, number, percent, sentence } from "../../lib/format.js";
+import { compact, dateMinute, dateTime, duration, MISSING, number, percent } from "../../lib/format.js";
+import { sentence } from "../../lib/wording.js";
 import { HistoryRange, historyWarnings } from "./range.js";
 
 const DIMENSIONS = [

@@ -5,6 +5,7 @@ import { dateTime, number, preciseTime } from "../../lib/format.js";
 import { get, poll } from "../../lib/poll.js";
 
 const MAX_ENTRIES = 1000; // older ones are dropped, so that a busy log cannot exhaust the browser
+const PAGE_SIZE = 200;
 const SEARCH_TIMEOUT_MS = 30_000;
 const TONES = { WARNING: "warn", ERROR: "bad", FATAL: "bad", PANIC: "bad" };
 const SEVERITIES = [["", "All severities"], ["warning", "Warnings and above"], ["error", "Errors and above"]];
@@ -33,8 +34,8 @@ export function logsTab(page, cluster) {
  * @param {Resource<Detail>} cluster
  */
 function logReader(page, cluster) {
-  /** @type {{entries: View[], last?: API.Logs}} */
-  let feed = { entries: [] }; // the entries under the current filters, and the last response
+  /** @type {{entries: View[], first?: API.LogEntry[], last?: API.Logs}} */
+  let feed = { entries: [] }; // under the current filters: all entries, the first page with any, the last response
   let follow = true;
   let atBottom = true;
   let nextKey = 0;
@@ -45,8 +46,9 @@ function logReader(page, cluster) {
   const logs = poll(page, interval, async () => {
     const target = feed; // a change of the filters replaces feed
     const { instance, severity, grep, since } = page.query;
-    const params = { name: page.params.name, instance, severity, grep, since, after: target.last?.cursor };
-    target.last = await get(page, "/clusters/{name}/logs", params, SEARCH_TIMEOUT_MS);
+    const params = { name: page.params.name, instance, severity, grep, since, limit: PAGE_SIZE };
+    target.last = await get(page, "/clusters/{name}/logs", { ...params, after: target.last?.cursor }, SEARCH_TIMEOUT_MS);
+    if (target.last.entries.length > 0) target.first ??= target.last.entries;
     const added = target.last.entries.map((entry) => entryView(entry, nextKey++));
     target.entries = [...target.entries, ...added].slice(-MAX_ENTRIES);
   });
@@ -62,6 +64,15 @@ function logReader(page, cluster) {
     if (follow) logs.refresh();
     page.update();
   }
+
+  /** Starts about a page earlier. Where the log is quiet, each step is longer than the last. */
+  function showEarlier() {
+    const times = (feed.first ?? []).map((entry) => Date.parse(entry.time)).filter(Boolean);
+    const start = Date.parse(page.query.since) || (times[0] ?? Date.now());
+    const step = Math.max((times.at(-1) ?? Date.now()) - start, 1000);
+    filter("since")(new Date(start - step).toISOString());
+  }
+  const mayHaveEarlier = () => feed.last && (page.query.since || feed.entries.length >= PAGE_SIZE);
 
   function toolbar() {
     const { instance, severity, grep, since } = page.query;
@@ -85,6 +96,7 @@ function logReader(page, cluster) {
         if (atBottom && !page.query.since) e.scrollTop = e.scrollHeight;
       },
     },
+      mayHaveEarlier() && empty(h("button", { onclick: showEarlier }, "Show earlier entries")),
       feed.entries,
       feed.entries.length === 0 && !logs.error &&
         empty(feed.last && !feed.last.more ? "No entry matches." : "Loading…"),

@@ -1,14 +1,15 @@
 import { diskMeter, lacksInodes } from "../../components/disk.js";
 import { plainTable } from "../../components/table.js";
 import {
-  badge, card, empty, figure, HEALTH_TONES, helpLink, meter, muted, notice, status,
+  badge, card, empty, figure, HEALTH_TONES, healthView, helpLink, meter, muted, notice, status,
 } from "../../components/widgets.js";
 import { path, queryString } from "../../lib/api.js";
 import { h } from "../../lib/dom.js";
-import { bytes, count, dateMinute, dateTime, duration, MISSING, number, sentence } from "../../lib/format.js";
+import { bytes, count, dateMinute, dateTime, duration, MISSING, number } from "../../lib/format.js";
 import { get, poll } from "../../lib/poll.js";
+import { fullSentence, reworded, sentence } from "../../lib/wording.js";
 import { eventList } from "../events.js";
-import { SILENT_MS } from "../hosts.js";
+import { isCurrent } from "../hosts.js";
 import { operationList } from "../operations.js";
 import { hasBackups, nextRun } from "./backups.js";
 import { connectCard } from "./connect.js";
@@ -58,7 +59,7 @@ function glance({ cluster, instances, status: s }, load) {
   const until = s.recoveryWindows?.at(-1)?.end.time;
   const { verified, backups } = cluster.status.data?.backups?.first ?? {};
   return h("div.card.figures.glance",
-    figure("Health", status(sentence(s.health), HEALTH_TONES[s.health]),
+    figure("Health", healthView(status, s.health),
       `${live.filter((l) => l.state === "running").length} of ${count(cluster.spec.instances, "instance")} running`),
     figure("Active sessions", link("load", number(load?.sessions, 1)), load && `on ${count(load.cores, "core")}`),
     figure("Size", bytes(data?.usedBytes), data?.sizeBytes > 0 && sizeNote(data)),
@@ -70,18 +71,19 @@ function glance({ cluster, instances, status: s }, load) {
 
 /** @param {API.Problem} p */
 const problemNotice = (p) =>
-  notice(HEALTH_TONES[p.level] ?? "warn", p.message, ...[p.reason, p.hint].map((text) => text && sentence(text) + "."),
+  notice(HEALTH_TONES[p.level] ?? "warn", reworded(p.message), ...[p.reason, p.hint].map(fullSentence),
     p.command && ["Run: ", h("code", p.command)],
     helpLink(p.code, `Runbook: ${p.code}`));
 
 /** @param {Detail} detail */
 const otherNotices = ({ status: { notes = [], activity = [], maintenance: m, waiting, partial } }) => [
-  waiting && notice("info", "The failover controller is waiting", sentence(waiting) + "."),
-  partial && notice("warn", "This view is partial", sentence(partial) + "."),
-  activity.map((p) => notice("info", `In progress: ${p.message}`)),
-  notes.map((note) => notice("info", note)),
+  waiting && notice("info", "The failover controller is waiting", fullSentence(waiting)),
+  partial && notice("warn", "This view is partial", fullSentence(partial)),
+  activity.map((p) => notice("info", `In progress: ${reworded(p.message)}`)),
+  notes.map((note) => notice("info", reworded(note))),
   (m?.pending || m?.running || m?.failure) &&
-    notice(m.failure ? "warn" : "info", `Maintenance: ${m.summary}`, m.pending && sentence(m.pending.join("; ")) + "."),
+    notice(m.failure ? "warn" : "info", `Maintenance: ${reworded(m.summary)}`,
+      m.pending && fullSentence(m.pending.join("; "))),
 ];
 
 /** @param {API.MaintenanceStatus} m */
@@ -201,13 +203,19 @@ function topology(detail) {
     byDataCenter.size ? h("div.topology", [...byDataCenter.keys()].sort().map(dataCenter)) : empty("No instances."));
 }
 
-/** @param {API.LiveStatus} live */
-const isCurrent = (live) => live?.ageMs < SILENT_MS && live.state !== "unreachable";
+/**
+ * The last report of a dead primary can still be recent when another instance has taken over.
+ * @type {(instance: API.InstanceDetail, leadership: API.Leadership) => boolean}
+ */
+const isSuperseded = ({ live, incarnation }, leadership) =>
+  live?.role === "primary" && Boolean(leadership?.primary) && leadership.primary !== incarnation;
 
-/** @param {API.InstanceDetail} instance */
-function instanceStatus({ live }, cluster, health) {
+/** @type {(detail: Detail, instance: API.InstanceDetail) => View} */
+function instanceStatus({ cluster, leadership, status: { health } }, instance) {
+  const { live } = instance;
   if (!live) return status("No heartbeat", "warn");
   if (!isCurrent(live)) return status(`Unreachable for ${duration(live.ageMs)}`, "bad");
+  if (isSuperseded(instance, leadership)) return status(`Was the primary ${duration(live.ageMs)} ago`, "warn");
   if (live.state !== "running") return status(sentence(live.state), live.state === "failed" ? "bad" : "warn");
   if (!live.open) return status("Closed to clients", "warn");
   if (live.role === "primary" && isSubscriber(cluster)) return status("Closed until a cutover", "info");
@@ -220,9 +228,10 @@ function instanceStatus({ live }, cluster, health) {
  * @param {Detail} detail
  * @param {API.InstanceDetail} instance
  */
-function instanceCard({ cluster, leadership, status: health }, instance) {
+function instanceCard(detail, instance) {
+  const { cluster, leadership, status: health } = detail;
   /** @type {Partial<API.LiveStatus>} */
-  const live = isCurrent(instance.live) ? instance.live : {};
+  const live = isCurrent(instance.live) && !isSuperseded(instance, leadership) ? instance.live : {};
   const isPrimary = live.role === "primary";
   // Without an instance, pgview follows the primary through failovers.
   const link = (tab) => path`#/clusters/${cluster.name}/${tab}` +
@@ -238,7 +247,7 @@ function instanceCard({ cluster, leadership, status: health }, instance) {
       live.role && badge(role, isPrimary || leads ? "info" : "neutral"),
       instance.moveTo && badge(`moves to ${instance.moveTo}`, "warn"),
       h("span.spacer"),
-      instanceStatus(instance, cluster, health.health)),
+      instanceStatus(detail, instance)),
     h("div.figures",
       figure("Host", instance.host),
       figure("Lag", bytes(live.lagBytes)),

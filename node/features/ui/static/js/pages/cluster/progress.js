@@ -4,8 +4,9 @@ import { icon } from "../../components/icons.js";
 import { card, helpLink, loaded, muted, notice } from "../../components/widgets.js";
 import { path } from "../../lib/api.js";
 import { h } from "../../lib/dom.js";
-import { count, sentence } from "../../lib/format.js";
+import { count } from "../../lib/format.js";
 import { get, poll } from "../../lib/poll.js";
+import { fullSentence, sentence } from "../../lib/wording.js";
 import { eventList } from "../events.js";
 import { connectCard } from "./connect.js";
 import { loadDetail } from "./frame.js";
@@ -68,7 +69,7 @@ export function progressPage(page) {
           h("span.mark", { role: "img", "aria-label": step.done ? "Done" : "Not done" }, step.done && icon("check")),
           step.label, muted(step.note))))),
       h("div.stack", shown.map((p) => notice(p.needsOperator ? "bad" : "warn", p.message,
-        ...[p.reason, p.hint].map((text) => text && sentence(text) + "."), helpLink(p.code, `Runbook: ${p.code}`)))),
+        ...[p.reason, p.hint].map(fullSentence), helpLink(p.code, `Runbook: ${p.code}`)))),
       incomplete.value && notice("bad", sentence(incomplete.value.message)),
       connect?.(),
       h("details.more", h("summary.card", "Events"), events()),

@@ -2,8 +2,9 @@
 
 import { muted, notice, segments } from "../../components/widgets.js";
 import { h } from "../../lib/dom.js";
-import { dateMinute, sentence } from "../../lib/format.js";
+import { dateMinute } from "../../lib/format.js";
 import { get, poll } from "../../lib/poll.js";
+import { fullSentence } from "../../lib/wording.js";
 
 const RANGES = ["15m", "1h", "6h", "1d", "7d", "30d"].map((range) => [range, range]);
 const DEFAULT_RANGE = "1h";
@@ -63,7 +64,7 @@ export class HistoryRange {
  * @param {API.Load} load
  */
 export const historyWarnings = (load) =>
-  h("div.stack", load.problems?.map((text) => notice("neutral", "The charts may have gaps", sentence(text) + ".")));
+  h("div.stack", load.problems?.map((text) => notice("neutral", "The charts may have gaps", fullSentence(text))));
 
 /** @param {API.Load} load */
 function chartSeries({ from, to, stepMs, points, marks }) {

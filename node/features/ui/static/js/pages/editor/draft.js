@@ -11,6 +11,9 @@ import { toYAML } from "../../lib/yaml.js";
 const TYPING_MS = 250; // pause after which a change is planned
 const REPLAN_MS = 10_000; // notices changes of the hosts, and those that others make to the cluster
 
+// Drafts outlast a change of page, but not a reload.
+addEventListener("beforeunload", (event) => session.memory.drafts.size > 0 && event.preventDefault());
+
 /** @type {(manifest: string, params?: ParamsOf<"POST", "/convert">) => Promise<Manifest>} */
 export const convert = async (manifest, params) =>
   (await request("POST", "/convert", { body: manifest, params })).document;
@@ -91,7 +94,10 @@ export class Draft {
   /** Reports whether path is set, now or in the stored cluster. The form then shows it, whatever the hosts can do. */
   uses = (path) => Boolean(this.get(path) || getIn(this.state.base, path));
 
-  set = (path, value) => this.#change({ document: setIn(this.state.document, path, value) });
+  /** @param {(document: Manifest) => Manifest} change */
+  edit = (change) => this.#change({ document: change(this.state.document) });
+
+  set = (path, value) => this.edit((document) => setIn(document, path, value));
 
   setText(text) {
     this.formProblems.clear();

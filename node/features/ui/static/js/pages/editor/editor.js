@@ -4,13 +4,14 @@ import {
   card, closeDialog, dialog, empty, errorNotice, muted, notice, segments, status,
 } from "../../components/widgets.js";
 import { diffView, yamlView } from "../../components/yaml.js";
-import { may, path, session } from "../../lib/api.js";
+import { may, path, session, whyNot } from "../../lib/api.js";
 import { setIn } from "../../lib/document.js";
 import { h } from "../../lib/dom.js";
 import { count } from "../../lib/format.js";
 import { get, poll } from "../../lib/poll.js";
+import { reworded } from "../../lib/wording.js";
 import { toYAML } from "../../lib/yaml.js";
-import { announce } from "../cluster/actions.js";
+import { announce } from "../cluster/dialog.js";
 import { convert, Draft, loadCluster } from "./draft.js";
 import { focusField } from "./fields.js";
 import { clusterForm } from "./form.js";
@@ -18,6 +19,8 @@ import { loadInstallation, newDocument } from "./installation.js";
 import { changeList, isDisruptive, needsConfirmation, planCard } from "./plan.js";
 import { forSource, sourceKind, sourceNotice } from "./source.js";
 /** @import { DraftState } from "./draft.js" */
+
+const OVERLAP = "Your values replace those of the other change";
 
 export const createPage = (page) =>
   editorPage(page, "Create a cluster", async (installation) => ({ document: newDocument(installation), revision: 0 }));
@@ -97,8 +100,6 @@ class Editor {
       this.sourceNotice?.(),
       draft.restored &&
         notice("info", "Your unsaved changes are still here", button("Discard them", () => draft.discard())),
-      this.#overlaps.length > 0 && notice("warn", "Your values replace those of the other change",
-        this.#overlaps.join(", ")),
       !may("operator") && draft.text.includes("(hidden)") && notice("warn", "Some values are hidden from viewers",
         "Replace each (hidden) before you use this manifest."),
     ].filter(Boolean);
@@ -161,7 +162,7 @@ class Editor {
       this.#overlaps = await draft.rebase();
       this.page.update();
     };
-    if (error?.field === "revision") {
+    if (error?.isOutdated) {
       return [status("This cluster has changed since you opened it", "warn"),
         h("button", { type: "button", onclick: rebase }, "Merge my changes")];
     }
@@ -172,9 +173,11 @@ class Editor {
     if (!may("operator") && !draft.state.source) {
       return muted(`${session.caller.name} is a viewer. Copy the definition for an operator to apply.`);
     }
+    if (session.noQuorum) return status(whyNot("operator"), "bad");
     if (!plan || !isCurrent) return null;
     if (draft.isNew) return status("Ready to create", "good");
     const changes = plan.changes ?? [];
+    if (this.#overlaps.length > 0) return status(`${OVERLAP}: ${this.#overlaps.join(", ")}`, "warn");
     if (needsConfirmation(plan)) return status(`${count(changes.length, "change")}; clients are affected`, "warn");
     return changes.length > 0 && status(count(changes.length, "change"), "good");
   }
@@ -183,7 +186,7 @@ class Editor {
   #canSubmit() {
     const { draft } = this;
     const { plan, isCurrent } = draft.outcome;
-    return !this.#busy && may("operator") && !draft.state.source && draft.formProblems.size === 0 &&
+    return !this.#busy && !whyNot("operator") && !draft.state.source && draft.formProblems.size === 0 &&
       (draft.isNew || (isCurrent && plan?.action === "change" && plan.name === this.page.params.name));
   }
 
@@ -194,7 +197,7 @@ class Editor {
     if (!this.#canSubmit() || !form.reportValidity()) return;
 
     const { draft } = this;
-    if (!draft.isNew && needsConfirmation(draft.outcome.plan)) {
+    if (!draft.isNew && (needsConfirmation(draft.outcome.plan) || this.#overlaps.length > 0)) {
       this.#confirming = draft.outcome.plan;
       this.page.update();
     } else {
@@ -226,9 +229,11 @@ class Editor {
       this.page.update();
     };
     return dialog({ title: `Apply these changes to ${name}?`, onclose },
-      notice("warn", "They can disconnect applications or lock them out", wait && `The restart ${wait.message}.`),
+      this.#overlaps.length > 0 && notice("warn", OVERLAP, this.#overlaps.join(", ")),
+      needsConfirmation(this.#confirming) && notice("warn", "They can disconnect applications or lock them out",
+        wait && `The restart ${reworded(wait.message)}.`),
       lockouts.map((lockout) => h("div.notice.warn", lockout)),
-      changeList(changes.filter(isDisruptive)),
+      changeList(changes.filter((change) => isDisruptive(change) || this.#overlaps.includes(change.path))),
       h("footer",
         h("button", { autofocus: true, onclick: closeDialog }, "Back"),
         h("button.danger", { onclick: () => this.#apply() }, "Apply changes")));

@@ -4,7 +4,7 @@ import { iconButton } from "../../components/icons.js";
 import { toggle } from "../../components/widgets.js";
 import { equal } from "../../lib/document.js";
 import { h } from "../../lib/dom.js";
-import { sentence } from "../../lib/format.js";
+import { fullSentence } from "../../lib/wording.js";
 /** @import { Draft } from "./draft.js" */
 
 /** @typedef {{path: string, props?: Props, codec?: {parse(text), format(value): string}, [more: string]: any}} Field */
@@ -24,7 +24,7 @@ export function focusField(field) {
 }
 
 /** @param {Partial<API.Error>} problem */
-export const problemText = ({ message, hint }) => [message, hint].filter(Boolean).map(sentence).join(". ") + ".";
+export const problemText = ({ message, hint }) => [message, hint].map(fullSentence).join(" ").trim();
 
 // A codec converts between a value and the text of an input. Invalid text is passed on for the daemon to explain.
 const STRING = { parse: (text) => text || undefined, format: (value) => String(value ?? "") };
@@ -125,10 +125,10 @@ export class Fields {
   /**
    * Edits a mapping as rows of [key, value] or, with isList, a list as rows of [item]. cells(row, replace, rows)
    * returns the controls of a row, in which replace(n, value) changes its nth element. blank is a new row. Rows without
-   * a key are left out of the manifest.
+   * a key are left out of the manifest. without(manifest, key) removes what else refers to a row.
    * @param {Field} field
    */
-  rows({ path, cells, blank, noun, isList, ...options }) {
+  rows({ path, cells, blank, noun, isList, without, ...options }) {
     const value = this.draft.get(path);
     if (!this.#rows.has(path) || !equal(this.#rows.get(path).value, value)) {
       this.#rows.set(path, { value, rows: isList ? (value ?? []).map((item) => [item]) : Object.entries(value ?? {}) });
@@ -152,7 +152,10 @@ export class Fields {
     };
     const remove = (i) => (event) => {
       event.currentTarget.closest(".rows").nextSibling.focus();
+      const key = current()[i][0].trim();
       write(current().toSpliced(i, 1));
+      const isGone = !current().some(([other]) => other.trim() === key);
+      if (without && isGone) this.draft.edit((manifest) => without(manifest, key));
     };
     return this.wrap({ path, ...options, wide: true, group: true }, () => [
       h("div.rows", current().map((row, i) => h("div",

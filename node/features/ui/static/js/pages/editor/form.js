@@ -1,11 +1,13 @@
 // The sections of the form.
 
+import { LOCAL_TIME, occurrenceChoice, timeZone } from "../../components/localtime.js";
 import { card, muted, select } from "../../components/widgets.js";
 import { getIn } from "../../lib/document.js";
 import { h } from "../../lib/dom.js";
-import { count, localDateTime } from "../../lib/format.js";
+import { count } from "../../lib/format.js";
 import { cell, Fields, including, INTEGER, LIST } from "./fields.js";
 import { defaultsFor, initialSizeFields, sizeFields } from "./installation.js";
+import { withoutDatabase, withoutRole } from "./objects.js";
 import { distinct, offersFor } from "./offers.js";
 /** @import { Draft } from "./draft.js" */
 /** @import { Installation, Size } from "./installation.js" */
@@ -106,14 +108,6 @@ function sizeChoice(draft, installation, { fits }) {
     h("div.help", "Per instance.", tooLarge.length > 0 && ` The hosts have no room for ${tooLarge.join(" or ")}.`));
 }
 
-/** Converts between RFC 3339 and the value of a datetime-local input, which is in the browser's time zone. */
-export const LOCAL_TIME = {
-  parse: (text) => (Date.parse(text) ? new Date(text).toISOString().replace(".000", "") : text || undefined),
-  format: (time) => (time ? localDateTime(time).replace(" ", "T") : ""),
-};
-
-export const timeZone = () => Intl.DateTimeFormat().resolvedOptions().timeZone;
-
 /** @type {Section} */
 function origin(f, draft) {
   const source = draft.isNew && draft.get("spec.clone.cluster");
@@ -122,6 +116,7 @@ function origin(f, draft) {
       path: "spec.clone.timestamp", label: `Point in time (${timeZone()})`, codec: LOCAL_TIME,
       help: "Leave it empty for the latest data.", props: { type: "datetime-local", step: 1 },
     }),
+    occurrenceChoice(draft.get("spec.clone.timestamp"), (time) => draft.set("spec.clone.timestamp", time)),
     f.toggle({ path: "spec.clone.salvage", wide: true, label: "Salvage: accept a backup with lost or damaged data" }));
 }
 
@@ -228,8 +223,11 @@ function access(f, draft) {
       (next) => replace(1, next)),
   ];
   return section("Users and databases", draft.isNew ? "pgctl generates the passwords" : "removing one does not drop it",
-    f.rows({ path: "spec.users", label: "Users", noun: "user", blank: ["", []], cells: user }),
-    f.rows({ path: "spec.databases", label: "Databases", noun: "database", blank: ["", owners[0]], cells: database }));
+    f.rows({ path: "spec.users", label: "Users", noun: "user", blank: ["", []], cells: user, without: withoutRole }),
+    f.rows({
+      path: "spec.databases", label: "Databases", noun: "database", blank: ["", owners[0]], cells: database,
+      without: withoutDatabase,
+    }));
 }
 
 /** @type {Section} */

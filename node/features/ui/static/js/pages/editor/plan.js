@@ -2,7 +2,7 @@
 
 import { badge, card, muted, notice } from "../../components/widgets.js";
 import { h } from "../../lib/dom.js";
-import { sentence } from "../../lib/format.js";
+import { reworded, sentence } from "../../lib/wording.js";
 import { focusField, problemText } from "./fields.js";
 /** @import { Draft } from "./draft.js" */
 /** @import { Installation } from "./installation.js" */
@@ -42,8 +42,10 @@ export function planCard(draft, installation) {
  * @param {APIError} error
  */
 function problems(draft, error) {
-  if (error?.field === "revision") return muted("There is no plan until your changes are merged.");
-  if (draft.isText && error) return h("pre.notice.bad", error.message, error.hint && ` (${error.hint})`);
+  if (error?.isOutdated) return muted("There is no plan until your changes are merged.");
+  if (draft.isText && error) {
+    return h("pre.notice.bad", reworded(error.message), error.hint && ` (${reworded(error.hint)})`);
+  }
   return draft.problems.map((p) => h("div.notice.bad",
     p.field && h("button.link", { type: "button", onclick: () => focusField(p.field) }, shortPath(p.field)),
     h("span", problemText(p))));
@@ -58,7 +60,7 @@ function details(draft, plan, installation) {
   const data = changes.find((c) => c.path === "data");
   const explained = changes.filter((c) => c.reason);
   /** @param {string} text */
-  const warning = (text) => h("div.notice.warn", draft.isText ? text : text.replace(/^line \d+: /, ""));
+  const warning = (text) => h("div.notice.warn", reworded(draft.isText ? text : text.replace(/^line \d+: /, "")));
   return [
     h("dl.facts",
       plan.dnsName && [h("dt", "DNS name"), h("dd", h("code.dns-name", plan.dnsName),
@@ -67,7 +69,7 @@ function details(draft, plan, installation) {
         h("span.chip.host", name, muted(installation.hosts.find((host) => host.name === name)?.dataCenter))))],
       data && [h("dt", "Data"), h("dd", sentence(data.to))]),
     [...(plan.warnings ?? []), ...(plan.drift ?? [])].map(warning),
-    plan.wait && notice("info", `The restart ${plan.wait.message}`),
+    plan.wait && notice("info", `The restart ${reworded(plan.wait.message)}`),
     draft.isNew
       ? explained.length > 0 && h("details",
         h("summary", `Defaults and tuned values (${explained.length})`), changeList(explained))

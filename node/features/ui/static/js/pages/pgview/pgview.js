@@ -5,8 +5,9 @@ import { iconButton } from "../../components/icons.js";
 import { empty, errorNotice, loaded, notice, segments, select, status } from "../../components/widgets.js";
 import { path, queryString } from "../../lib/api.js";
 import { h } from "../../lib/dom.js";
-import { clock, compact, dateTime, localDateTime, percent, rate, sentence, zone } from "../../lib/format.js";
+import { clock, compact, dateTime, localDateTime, percent, rate, zone } from "../../lib/format.js";
 import { get, poll } from "../../lib/poll.js";
+import { fullSentence, sentence } from "../../lib/wording.js";
 import { hostCard, partitionsCard, statisticsCards } from "./panels.js";
 import { Player } from "./player.js";
 import { processList } from "./processes.js";
@@ -71,6 +72,7 @@ export function pgviewTab(page, cluster) {
     return [
       controls(page, player, cluster.value),
       h("div.stack", sampleNotices(player.sample.value ?? {})),
+      processes.locks((!player.sample.isOld && player.sample.value) || {}),
       !player.sample.error && errorNotice(player.series.error),
       player.series.value && charts(player.series.value),
       loaded(player.sample, details),
@@ -103,7 +105,7 @@ const chartSeries = ({ start, end, stepMs, points }, marks) => ({
 /** @param {Partial<API.Sample>} sample */
 function sampleNotices({ status, problem, historyProblem }) {
   return [
-    status === "unresponsive" && notice("bad", OUTAGES.unresponsive, problem && sentence(problem) + ".",
+    status === "unresponsive" && notice("bad", OUTAGES.unresponsive, problem && fullSentence(problem),
       "CPU, I/O and memory are current. Queries and locks are the last ones known."),
     status === "stopped" && notice("bad", OUTAGES.stopped, "Move the slider back to see what came before."),
     historyProblem && notice("warn", "The history is not being saved", sentence(historyProblem)),

@@ -1,13 +1,14 @@
 // The process table, and the dialog that shows, cancels and terminates a process.
 
 import { icon } from "../../components/icons.js";
-import { Table } from "../../components/table.js";
+import { plainTable, Table } from "../../components/table.js";
 import {
   badge, card, codeBlock, dialog, errorNotice, matcher, muted, notice, searchBox, toggle,
 } from "../../components/widgets.js";
-import { request } from "../../lib/api.js";
+import { may, request } from "../../lib/api.js";
 import { h } from "../../lib/dom.js";
-import { bytes, dateTime, duration, MISSING, number, percent, rate, sentence } from "../../lib/format.js";
+import { bytes, dateTime, duration, MISSING, number, percent, rate } from "../../lib/format.js";
+import { sentence } from "../../lib/wording.js";
 import { lockTree } from "./locks.js";
 /** @import { ProcessRow } from "./locks.js" */
 /** @import { Player } from "./player.js" */
@@ -15,6 +16,9 @@ import { lockTree } from "./locks.js";
 const MAX_INDENT = 6;
 const HEAVY_IO = 10 << 20; // bytes per second
 const HEAVY_CPU = 25; // percent
+const LASTING_WAIT_MS = 1000; // shorter waits for locks are routine, and would make the page jump
+const MAX_LOCK_ROWS = 6;
+const LOCK_COLUMNS = ["PID", "Lock", "State", "Age", "User", "Query"];
 
 /**
  * A process without a type has not been seen by SQL yet, and may well be a backend.
@@ -108,7 +112,19 @@ export function processList(page, player) {
       searchBox("Search processes", search, (search) => page.setQuery({ search })),
     ], table.view(rows)));
   }
-  return { view, dialog: () => selected?.(), toggleNonBackends: () => set("nonBackends")(!show.nonBackends) };
+
+  /**
+   * The chains of locks for which a statement has been waiting, or nothing.
+   * @param {Partial<API.Sample>} sample
+   */
+  function locks({ processes = [] }) {
+    const rows = lockTree(processes, (p) => Boolean(p.blockedBy) && p.queryAgeMs >= LASTING_WAIT_MS);
+    const shown = columns(open).filter(({ label }) => LOCK_COLUMNS.includes(label));
+    const rest = rows.length - MAX_LOCK_ROWS;
+    return rows.length > 0 && h("div.locks", card("Waiting for locks",
+      rest > 0 && muted(`${rest} more under Processes`), plainTable(shown, rows.slice(0, MAX_LOCK_ROWS))));
+  }
+  return { view, locks, dialog: () => selected?.(), toggleNonBackends: () => set("nonBackends")(!show.nonBackends) };
 }
 
 const ACTIONS = {
@@ -131,6 +147,7 @@ function processDialog(page, player, p, onclose) {
     page.update();
   };
   async function confirm() {
+    if (state.busy || !state.action) return; // a double click can precede the redraw that disables the button
     const options = { params: { name: instance, pid: p.pid }, body: { started: p.started } };
     setState({ ...state, busy: true });
     setState(await request("POST", `/instances/{name}/processes/{pid}/${state.action}`, options)
@@ -140,9 +157,11 @@ function processDialog(page, player, p, onclose) {
   const focus = (button, isNew) => isNew && button.focus();
   const choices = () => h("footer", { key: "choices" },
     awaitsStandbys && muted("This commit waits for standbys. Canceling would acknowledge it without them."),
-    h("button", { disabled: awaitsStandbys, onclick: () => setState({ action: "cancel" }) },
+    !may("operator") && muted("This needs the operator role."),
+    h("button", { disabled: awaitsStandbys || !may("operator"), onclick: () => setState({ action: "cancel" }) },
       ACTIONS.cancel.label + "…"),
-    h("button", { onclick: () => setState({ action: "terminate" }) }, ACTIONS.terminate.label + "…"));
+    h("button", { disabled: !may("operator"), onclick: () => setState({ action: "terminate" }) },
+      ACTIONS.terminate.label + "…"));
   /** @param {{label: string, effect: string}} action */
   const confirmation = ({ label, effect }) => h("div.stack",
     notice("warn", `${label} of process ${p.pid} on ${instance}?`, effect, "This is recorded in the audit log.",
