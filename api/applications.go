@@ -4,6 +4,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/pgctl/pgctl/model"
 )
@@ -144,6 +145,8 @@ type RoleInfo struct {
 	Settings        map[string]string `json:"settings,omitempty"`   // likely secrets are hidden
 	Access          []RoleAccess      `json:"access,omitempty"`     // if it can log in and is no superuser
 	LastClient      *Client           `json:"lastClient,omitempty"` // of the last 8 days
+	// PasswordSince is when pgctl set the role's password. It is absent if pgctl has none, or does not know its age.
+	PasswordSince time.Time `json:"passwordSince,omitzero"`
 }
 
 // ListsAccess reports whether Access applies to the role.

@@ -12,13 +12,18 @@ type Incidents struct {
 	Incidents []Incident `json:"incidents"` // oldest first
 }
 
-// Incident is the account of one interruption of a cluster's writes. It is derived anew for each request, so it grows
+// Incident is the account of one interruption of a cluster's writes, or one change of its data.
+// It is derived anew for each request, so it grows
 // as facts arrive, and loses detail as its events leave the log.
 type Incident struct {
 	Kind    IncidentKind `json:"kind"`
 	Title   string       `json:"title"` // such as "failover from shop-0 to shop-1"
-	Began   time.Time    `json:"began"` // the time of the request, if no beginning is recorded
+	Began   time.Time    `json:"began"`
 	Ongoing bool         `json:"ongoing,omitempty"`
+	// BeganUnknown is true if nothing tells when the incident began. Began is then the time of the request.
+	BeganUnknown bool `json:"beganUnknown,omitempty"`
+	// RequestedBy names the caller who has asked for it, as long as the audit log has that.
+	RequestedBy string `json:"requestedBy,omitempty"`
 
 	Cause string            `json:"cause"`          // what failed, or why a switchover was made
 	Code  model.ProblemCode `json:"code,omitempty"` // the problem that the status showed, if that is known
@@ -45,6 +50,7 @@ const (
 	IncidentSwitchover IncidentKind = "switchover" // a running primary was asked to hand over
 	IncidentOutage     IncidentKind = "outage"     // no other instance has become the primary
 	IncidentRecovery   IncidentKind = "recovery"   // a return from backups, or one that has emptied unlogged tables
+	IncidentOperation  IncidentKind = "operation"  // a restore, upgrade or other operation has stopped or changed it
 )
 
 // DataLoss tells whether an Incident has cost acknowledged commits.

@@ -37,7 +37,7 @@ type SecretEntry struct {
 	Owner   model.Owner `json:"team,omitempty"`
 	Name    string      `json:"name"`
 	Keys    []string    `json:"keys"`
-	Updated time.Time   `json:"updated,omitzero"`
+	Updated time.Time   `json:"updated,omitzero"` // absent for a password of unknown age
 	UsedBy  []string    `json:"usedBy,omitempty"` // clusters, settings and git sources
 	// Revision changes whenever the values do, so that a client need not read them, which is audited.
 	Revision uint64 `json:"revision,omitempty"`

@@ -26,6 +26,11 @@ type ImportRequest struct {
 	Instances  int           `json:"instances"`
 	VolumeSize string        `json:"volumeSize,omitempty"` // default: twice the size of the source
 	Standby    model.Standby `json:"standby"`              // hosts and ports
+	// Cluster names a source in this installation, in place of Standby and Credentials. The import is then logical, and
+	// the team, instances and version default to those of the source.
+	Cluster string `json:"cluster,omitempty"`
+	// StoreSecrets has the daemon store what an import from Cluster needs: its credentials, and its roles' passwords.
+	StoreSecrets bool `json:"storeSecrets,omitempty"`
 	// Credentials has the keys of the secret, such as SourcePasswordKey.
 	Credentials map[string]string `json:"credentials"`
 	// AllowCollationChange turns a difference between the C libraries of source and hosts into a warning.
@@ -41,7 +46,7 @@ type ImportRequest struct {
 }
 
 // ImportPlan is the response to an ImportRequest. To carry it out, store the credentials and Proof as Secret, and
-// apply Manifest.
+// apply Manifest. For a source in this installation, repeat the request with StoreSecrets instead of storing them.
 type ImportPlan struct {
 	Meta
 	Source   string   `json:"source"` // address of its primary

@@ -238,6 +238,8 @@ type Password struct {
 	User     string `json:"user"`
 	Password string `json:"password"`          // empty in a dry run
 	Warning  string `json:"warning,omitempty"` // why PostgreSQL may not accept the password
+	// NewerLogin is the user name that a rotation has added for the role, and that applications should change to.
+	NewerLogin string `json:"newerLogin,omitempty"`
 
 	Operation model.OperationID `json:"operation,omitempty"` // after a rotation: it ends when the password is in effect
 }

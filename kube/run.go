@@ -114,7 +114,7 @@ func teamClient(config client.Config, tokenFile string) (*client.Client, error) 
 	config.Key = ""
 	config.Token = ""
 	config.Dial = daemonDialer.DialContext
-	config.TokenSource = func(context.Context) (string, error) {
+	config.TokenSource = func(context.Context, string) (string, error) {
 		text, err := os.ReadFile(tokenFile)
 		if err != nil {
 			return "", model.Errorf(model.CodeUnauthorized, "the adapter has no token for the team: %w", err)

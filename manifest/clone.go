@@ -3,6 +3,7 @@ package manifest
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"strings"
 	"time"
 	"unicode"
@@ -52,6 +53,9 @@ var cloneSection = section{
 		bind("spec.clone.maskUser", func(s *spec) *string { return &s.Clone.MaskUser }, roleNames.read,
 			text("Role with whose rights the mask runs; by default the owner of the databases")).
 			causes(EffectNone, "the code of the tables that the mask changes gets this role's rights too"),
+		bind("spec.clone.refresh", func(s *spec) *string { return &s.Clone.Refresh }, checked(checkSchedule),
+			text("When the copy gets the present data of its source, in cron syntax and UTC")).
+			causes(EffectNone, "each refresh replaces all data of this cluster"),
 		{path: "spec.clone.s3_wal_path", treatment: refused, note: noSpiloArchive},
 		{path: "spec.clone.s3_endpoint", treatment: refused, note: noSpiloArchive},
 		{path: "spec.clone.s3_access_key_id", treatment: refused, note: noSpiloArchive},
@@ -154,7 +158,11 @@ func diffClone(d *differ, old, new *model.Cluster) {
 	d.value(path, from.ChangeID()+formatLSN(from), to.ChangeID()+formatLSN(to), EffectNone, onlyNewClusters)
 
 	describe := func(mask string) string { return unlessDefault(fmt.Sprint(len(mask), " bytes"), "0 bytes") }
-	d.value("spec.clone.mask", describe(from.Mask), describe(to.Mask), EffectNone, onlyNewClusters)
+	after := describe(to.Mask)
+	if from.Mask != to.Mask && len(from.Mask) == len(to.Mask) {
+		after += ", changed"
+	}
+	d.value("spec.clone.mask", describe(from.Mask), after, EffectNone, "applies to a new copy, and to each refresh")
 }
 
 func checkBackupID(id string) error {
@@ -252,8 +260,12 @@ func CloneOf(source model.Cluster, name string, target model.Clone) *model.Clust
 }
 
 // Shrink leaves a result of CloneOf one instance, and no virtual IP, pooler, replication slot, archive or backups.
-// It keeps the backups if its class demands them.
+// It keeps the backups if its class demands them. Neither selectors nor pgctl doctor take it for its source.
 func Shrink(c *model.Cluster) *model.Cluster {
+	c.Labels = nil
+	c.Annotations = maps.Collect(maps.All(c.Annotations))
+	c.Annotations[model.ProductionAnnotation] = "false"
+
 	s := &c.Spec
 	s.Instances = 1
 	s.Durability = model.Durability{Mode: s.Durability.Mode}

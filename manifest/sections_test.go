@@ -109,7 +109,7 @@ func fullCluster() *model.Cluster {
 		Clone: model.Clone{
 			Cluster: "origin", UID: "7512", Time: time.Date(2026, 12, 25, 14, 30, 0, 0, time.UTC), LSN: 1,
 			Backup: "20261225T010000Z", Timeline: 2, Thin: true, Salvage: true, Expires: time.Hour, Mask: "select 1;\n",
-			MaskUser: "app", KeepOldRows: true,
+			MaskUser: "app", KeepOldRows: true, Refresh: "0 3 * * *",
 			Instance: "origin-1",
 		},
 		DeletionProtection: true,

@@ -99,6 +99,16 @@ type Clone struct {
 	MaskUser string `json:"maskUser,omitempty"`
 	// KeepOldRows leaves the rows that Mask has replaced in the files of a thin clone, which then shares more blocks.
 	KeepOldRows bool `json:"keepOldRows,omitempty" level:"2"`
+	// Refresh says in cron syntax when the copy gets the present data of Cluster.
+	Refresh string `json:"refresh,omitempty" level:"2"`
+}
+
+// MaskDatabase returns the database in which the mask of a clone begins: the only declared one, or else postgres.
+func (s *ClusterSpec) MaskDatabase() string {
+	if declared := slices.Collect(maps.Keys(s.AllDatabases())); len(declared) == 1 {
+		return declared[0]
+	}
+	return "postgres"
 }
 
 // MaskUser returns the role with whose rights the mask of a clone runs, and with it the code of the tables that it

@@ -34,6 +34,27 @@ func (c *Cluster) ExpiresAt() time.Time {
 	return c.Status.Created.Add(c.Spec.Clone.Expires)
 }
 
+// ProductionAnnotation is "false" for a cluster that needs no backups, standbys or alerts.
+const ProductionAnnotation = "pgctl/production"
+
+// IsForTests reports whether c says that it is not for production, or is a copy that is masked, refreshed or expires.
+func (c *Cluster) IsForTests() bool {
+	clone := c.Spec.Clone
+	return c.Annotations[ProductionAnnotation] == "false" || clone.Mask != "" || clone.Refresh != "" || clone.Expires != 0
+}
+
+// LiveOrigin returns the running cluster's data that c is about to get or has got, or nil.
+func (c *Cluster) LiveOrigin() *Origin {
+	origin := c.Status.Data.Origin
+	if c.Status.Restore != nil && c.Status.Restore.Origin != nil {
+		origin = c.Status.Restore.Origin
+	}
+	if origin == nil || !origin.Live {
+		return nil
+	}
+	return origin
+}
+
 // IsThin reports whether c is a thin clone whose only data may still share blocks with its source. That ends when it is
 // moved, restored in place or given a standby.
 func (c *Cluster) IsThin(instances []Instance) bool {

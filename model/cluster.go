@@ -203,5 +203,5 @@ type Secret struct {
 	Ciphertext []byte `json:"ciphertext"`
 	Revision   uint64 `json:"revision"`
 
-	Since time.Time `json:"since,omitzero"` // when scheduled rotation last changed it or first saw it
+	Since time.Time `json:"since,omitzero"` // when pgctl set it, or else when scheduled rotation first saw it
 }

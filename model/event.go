@@ -58,9 +58,11 @@ type EventDetails struct {
 	// DivergedWAL is what wal.diverged reports, unless that WAL could not be read. In revert.repository, its From is
 	// the start of the segment with the fork.
 	DivergedWAL *DivergedWAL `json:"divergedWAL,omitempty"`
-	// BackupOf names the cluster whose backup was used for backup.restored. It is empty for a live clone.
+	// BackupOf names the cluster whose backup was used for backup.restored, or is wanted by restore.requested. It is
+	// empty for a live clone, and for the undoing of a restore.
 	BackupOf string `json:"backupOf,omitempty"`
-	// Reached describes the point up to which backup.restored has replayed WAL. It is for display only.
+	// Reached describes the point up to which backup.restored has replayed WAL. restore.requested has it unless
+	// the restore keeps all commits. Its text is for display only.
 	Reached string `json:"reached,omitempty"`
 	// InheritedIn is set on commits.unprotected if the primary of that epoch has found the setting at its first look,
 	// and its predecessor had not reported it.

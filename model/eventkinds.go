@@ -410,6 +410,8 @@ var (
 		"An operator has accepted what a host finds at the location of a repository.")
 	EventRevertRepository = declareEvent("revert.repository",
 		"A repository has WAL that the primary lacks: from a copy of the cluster, or from before a revert of its hosts.")
+	EventRefreshFailed = declareEvent("refresh.failed",
+		"A copy has not got the present data of its source, and keeps what it had.")
 	EventRestoreCanceled = declareEvent("restore.canceled",
 		"A restore in place was canceled.")
 	EventRestoreIncomplete = declareEvent("restore.incomplete",

@@ -170,8 +170,8 @@ type TimelineRecord struct {
 	Mode Mode `json:"mode,omitempty"`
 	// CleanShutdown is set if the former primary had shut down, and the timeline continues all of its WAL.
 	CleanShutdown bool `json:"cleanShutdown,omitempty"`
-	// DataLossAccepted is set after a failover with --allow-data-loss. Instances that may hold later commits keep their
-	// data instead of being rewound.
+	// DataLossAccepted is set after a failover with --allow-data-loss, and after any manual one in a restored store.
+	// Instances that may hold later commits keep their data instead of being rewound.
 	DataLossAccepted bool `json:"dataLossAccepted,omitempty"`
 	// Verified is set on the record of a store restore if the primary was confirmed without an operator, so that nobody
 	// has accepted a loss.

@@ -32,6 +32,7 @@ const (
 	OpScrub        OperationKind = "scrub" // reads all files of an instance, and verifies their pages
 
 	OpRestoreObject OperationKind = "restore-object" // copies a database or table from the backups into the cluster
+	OpRefresh       OperationKind = "refresh"        // gives a copy the present data of its source
 	OpCopy          OperationKind = "copy"           // makes the subscriber of a migration ready for a cutover
 
 	OpAdopt   OperationKind = "adoption" // takes over running servers where they are
@@ -157,6 +158,10 @@ var admissions = []admissionRule{
 		refusedDuring: []OperationKind{OpRestore, OpClone, OpDelete},
 	},
 	{
+		kind:          OpRefresh,
+		refusedDuring: []OperationKind{OpRefresh, OpRestore, OpClone, OpUpgrade, OpCutover, OpCopy, OpDelete},
+	},
+	{
 		kind:          OpAdopt,
 		refusedDuring: []OperationKind{OpAdopt, OpRelease, OpDelete},
 	},
@@ -165,9 +170,17 @@ var admissions = []admissionRule{
 		cancels: []OperationKind{OpBackup, OpDrill, OpDump, OpDeleteBackup, OpScrub},
 		refusedDuring: []OperationKind{
 			OpRestore, OpClone, OpUpgrade, OpMove, OpCutover, OpRestart, OpReinit, OpSwitchover, OpRotation, OpDelete,
-			OpRestoreObject, OpCopy, OpAdopt, OpRelease,
+			OpRestoreObject, OpCopy, OpRefresh, OpAdopt, OpRelease,
 		},
 	},
+}
+
+// MinLevel returns the store level that k needs.
+func (k OperationKind) MinLevel() int {
+	if k == OpRefresh {
+		return 2
+	}
+	return 1
 }
 
 // OperationKinds returns all kinds of operations.

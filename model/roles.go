@@ -91,6 +91,13 @@ func (s *ClusterSpec) RolesWithPasswords() []string {
 	return slices.Sorted(maps.Keys(roles))
 }
 
+// ApplicationRoles returns those of RolesWithPasswords whose passwords the team's operators may read and rotate.
+func (s *ClusterSpec) ApplicationRoles() []string {
+	return slices.DeleteFunc(s.RolesWithPasswords(), func(role string) bool {
+		return role == defaultSuperuser || role == StandbyRole
+	})
+}
+
 // AllDatabases returns the owners of all databases that the spec declares. An owner in Databases takes precedence over
 // that of a prepared database.
 func (s *ClusterSpec) AllDatabases() map[string]string {

@@ -58,6 +58,14 @@ func (l Login) Name() string { return l.Role + l.Created.Format(loginDate) }
 // Key returns the User of the login's Secret. No role in a manifest can have that name.
 func (l Login) Key() string { return l.Role + "/" + l.Created.Format(loginDate) }
 
+// UserName returns the name that the role or login of a password has in PostgreSQL.
+func (s Secret) UserName() string {
+	if login, ok := ParseLogin(s.User); ok {
+		return login.Name()
+	}
+	return s.User
+}
+
 // ParseLogin is the inverse of Login.Key.
 func ParseLogin(key string) (Login, bool) {
 	role, date, _ := strings.Cut(key, "/")

@@ -169,6 +169,12 @@ func (c *Client) RotatePassword(ctx context.Context, name, user string) (api.Pas
 	return call[api.Password](ctx, c, request{method: http.MethodPost, path: path})
 }
 
+// Rotate takes a step of a rotation for the roles of a cluster.
+func (c *Client) Rotate(ctx context.Context, name string, step api.RotationRequest) (api.Rotations, error) {
+	path := clusterPath(name, "/rotations")
+	return call[api.Rotations](ctx, c, request{method: http.MethodPost, path: path, value: step})
+}
+
 // View returns the input of the failover controller's latest decision. Its format may change between
 // versions.
 func (c *Client) View(ctx context.Context, name string) (json.RawMessage, error) {

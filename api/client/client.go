@@ -27,6 +27,10 @@ import (
 	"github.com/pgctl/pgctl/model"
 )
 
+// TokenSource returns a token. refused is empty, or its last result if a daemon has not accepted that. The request is
+// then repeated once, provided that the source has another token.
+type TokenSource func(ctx context.Context, refused string) (string, error)
+
 // Config holds the addresses of the daemons and the client's credentials.
 type Config struct {
 	Addresses []string // host:port or URL of any daemons, tried in order
@@ -37,7 +41,7 @@ type Config struct {
 	UserAgent string
 	Context   string // name of the context that the user has asked for, if any; only for hints
 	// TokenSource, if set, supplies the token of each request in place of Token.
-	TokenSource func(context.Context) (string, error)
+	TokenSource TokenSource
 	// Dial opens connections. If nil, a net.Dialer with a two-second timeout is used.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
@@ -57,7 +61,7 @@ type Client struct {
 	http      *http.Client
 	userAgent string
 	token     string
-	source    func(context.Context) (string, error)
+	source    TokenSource
 	preferred atomic.Int32 // index of the base URL that responded last
 
 	certificate ownCertificate
@@ -177,7 +181,8 @@ func rejectPostgres(state tls.ConnectionState) error {
 
 // isOfHost reports whether the URI in a certificate names a host.
 func isOfHost(u *url.URL) bool {
-	return u.Scheme == "pgctl" && (u.Host == "server" || u.Host == "agent")
+	role, _, _ := strings.Cut(u.Host, "-") // after a recovery, the generation follows
+	return u.Scheme == "pgctl" && (role == "server" || role == "agent")
 }
 
 // tokenPattern matches the text of an API token.
@@ -254,18 +259,31 @@ func decodeResult(response *http.Response, result any) error {
 	return nil
 }
 
-// do tries each address, starting with the one that responded last. A request that is not idempotent is
-// retried only if it cannot have reached a daemon.
-func (c *Client) do(ctx context.Context, r request) (*http.Response, error) {
+// do sends a request with the client's token.
+func (c *Client) do(ctx context.Context, r request) (response *http.Response, err error) {
 	r.token = c.token
 	if c.source != nil {
-		var err error
-		r.token, err = c.source(ctx)
+		r.token, err = c.source(ctx, "")
 		if err != nil {
 			return nil, err
 		}
 	}
 
+	response, err = c.tryAddresses(ctx, r)
+	if c.source == nil || r.stream != nil || model.CodeOf(err) != model.CodeUnauthorized {
+		return response, err
+	}
+	renewed, renewErr := c.source(ctx, r.token)
+	if renewErr != nil || renewed == r.token {
+		return nil, cmp.Or(renewErr, err)
+	}
+	r.token = renewed
+	return c.tryAddresses(ctx, r)
+}
+
+// tryAddresses tries each address, starting with the one that responded last. A request that is not idempotent is
+// retried only if it cannot have reached a daemon.
+func (c *Client) tryAddresses(ctx context.Context, r request) (*http.Response, error) {
 	first := int(c.preferred.Load())
 	var failures []error
 	for i := range c.baseURLs {

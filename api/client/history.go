@@ -14,6 +14,11 @@ func (c *Client) EarlierSeries(ctx context.Context, options ReadOptions) (api.Ba
 	return get[api.BackupSeriesList](ctx, c, "/backup-series", options.query())
 }
 
+// Refresh gives a copy the present data of its source.
+func (c *Client) Refresh(ctx context.Context, name string) (api.ChangeResult, error) {
+	return call[api.ChangeResult](ctx, c, request{method: http.MethodPost, path: clusterPath(name, "/refresh")})
+}
+
 // CloneManifest returns the manifest that restores a cluster, which may be purged, as a new one. It changes nothing.
 func (c *Client) CloneManifest(ctx context.Context, source string, in api.CloneRequest) (api.CloneManifest, error) {
 	r := request{method: http.MethodPost, path: clusterPath(source, "/clone-manifest"), value: in, idempotent: true}

@@ -155,6 +155,10 @@ func (p replayer) runMask(ctx context.Context, s *server, script Mask) (err erro
 		return maskFailure(fmt.Sprintf("role %q does not exist; set spec.clone.maskUser", script.User))
 	}
 
+	// The mask may set passwords of its own.
+	if _, err := conn.Exec(ctx, "update pg_authid set rolpassword = null where rolpassword is not null"); err != nil {
+		return err
+	}
 	if _, err := conn.Exec(ctx, fmt.Sprintf(createMaskLoginSQL, maskLogin, session.Quote(script.User))); err != nil {
 		return err
 	}

@@ -93,7 +93,7 @@ func listRolesCommand() *command {
 	}, listRoles)
 }
 
-const rolesHeader = "ROLE\tSOURCE\tATTRIBUTES\tMEMBER OF\tLIMIT\tACCESS\tLAST SEEN"
+const rolesHeader = "ROLE\tSOURCE\tATTRIBUTES\tMEMBER OF\tLIMIT\tACCESS\tLAST SEEN\tPASSWORD AGE"
 
 func listRoles(ctx context.Context, s *session, args []string) error {
 	return question[api.Roles]{
@@ -130,8 +130,8 @@ func printRoles(w io.Writer, out api.Roles) {
 		if r.LastClient != nil {
 			seen = lastSeen(*r.LastClient)
 		}
-		rowf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n",
-			r.Name, r.Source, listCell(r.Attributes), listCell(r.MemberOf), limit, listCell(access), seen)
+		rowf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", r.Name, r.Source, listCell(r.Attributes), listCell(r.MemberOf),
+			limit, listCell(access), seen, formatDays(r.PasswordSince))
 	}
 }
 

@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"fmt"
 	"time"
 )
 
@@ -17,6 +18,14 @@ func formatAge(ms int64) string {
 		return "now"
 	}
 	return (time.Duration(ms) * time.Millisecond).Truncate(time.Second).String() + " ago"
+}
+
+// formatDays formats the whole days since a time, which is zero if it is unknown.
+func formatDays(since time.Time) string {
+	if since.IsZero() {
+		return "-"
+	}
+	return fmt.Sprintf("%dd", time.Since(since)/(24*time.Hour))
 }
 
 // formatLastSeen formats a heartbeat age in milliseconds; nil means unknown.

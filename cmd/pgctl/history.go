@@ -18,10 +18,11 @@ import (
 
 func historyCommand() *command {
 	return clientCommand(&command{
-		Name: "history", ArgsUsage: "CLUSTER", Usage: "tell a cluster's failovers, switchovers and outages",
+		Name: "history", ArgsUsage: "CLUSTER", Usage: "tell a cluster's failovers, outages and restores",
 		Description: withExamples(
 			"Each incident says what failed, how long clients waited, whether commits were lost, what pgctl did and\n"+
-				"what is left to do. The latest comes last.",
+				"what is left to do. An operation that stops the cluster or changes its data is listed too, with who asked\n"+
+				"for it. The latest comes last.",
 			"pgctl history shop --since 7d", "pgctl history shop --limit 1 --with-events"),
 		Flags: []cli.Flag{
 			sinceFlag(""),
@@ -75,7 +76,14 @@ func printIncident(w io.Writer, i api.Incident, withEvents bool) {
 			label = ""
 		}
 	}
-	fmt.Fprintf(w, "%s  %s\n", i.Began.UTC().Format(time.RFC3339), untrusted.Line(i.Title))
+	began := i.Began.UTC().Format(time.RFC3339)
+	if i.BeganUnknown {
+		began = "-"
+	}
+	fmt.Fprintf(w, "%s  %s\n", began, untrusted.Line(i.Title))
+	if i.RequestedBy != "" {
+		row("asked by:", i.RequestedBy)
+	}
 	row("cause:", i.Cause)
 	row("clients:", i.Wait)
 	row("data loss:", string(i.Loss)+": "+i.LossReason)

@@ -7,6 +7,7 @@ import (
 	"github.com/pgctl/pgctl/backup/changes"
 	"github.com/pgctl/pgctl/node/features/adoption/member"
 	"github.com/pgctl/pgctl/node/features/adoption/preflight"
+	"github.com/pgctl/pgctl/node/features/doctor"
 	"github.com/pgctl/pgctl/node/features/gitsync/fetch"
 	"github.com/pgctl/pgctl/node/features/migrations"
 	"github.com/pgctl/pgctl/node/features/upgrades"
@@ -23,6 +24,7 @@ func jobHandlers() []process.Handler {
 		process.Handle(migrations.PassCommand(), migrations.RunPass),
 		process.Handle(member.Command(), member.Run),
 		preflight.JobHandler(),
+		doctor.JobHandler(),
 		process.Handle(fetch.Command(), fetch.ReadConfined),
 	)
 }

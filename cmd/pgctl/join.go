@@ -31,9 +31,10 @@ func hostInitCommand() *command {
 			"sudo pgctl host init --installation-name prod --dc fra1"),
 		Effect: disrupts,
 		Prints: []any{[]fleet.HostPlan{}},
-		Flags: append(localHostFlags(),
+		Flags: slices.Concat(localHostFlags(), reinitializeFlags(), []cli.Flag{
 			&cli.StringFlag{Name: "installation-name", Value: "pgctl", Usage: "call it, and its context, `NEW-CONTEXT`"},
-			caFromFlag("instead of a new CA"), reinitializeFlag(), passphraseFlag()),
+			caFromFlag("instead of a new CA"), passphraseFlag(),
+		}),
 		Run: initInstallation,
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/urfave/cli/v2"
 
@@ -22,16 +23,19 @@ func importCommand() *command {
 				"cluster follows the source, which keeps serving, until the cutover. The role's password comes from\n"+
 				"PGPASSWORD, ~/.pgpass or a prompt, and is stored as a secret. Without --logical, the role must be a\n"+
 				"superuser, and the major version and C library must match the hosts'.\n\n"+
+				"With the name of a cluster as --from, the import is logical and needs no password. The new cluster starts\n"+
+				"from that cluster's manifest and passwords, which splits a database out or gives it another name.\n\n"+
 				"A source that asks for the password in clear text or with MD5 gets it only if sslmode verifies its\n"+
 				"certificate, or if --from consents with require_auth=password or require_auth=md5.",
 			"pgctl migration import shop --from postgres://postgres@old-db",
+			"pgctl migration import jobs --from billing --database jobs",
 			"pgctl migration import shop --from 'host=pg1,pg2,pg3 user=postgres' --team acme --dry-run",
 			"pgctl migration import shop --from postgres://admin@managed-db --logical --postgres-version 18",
 			"pgctl migration import shop --from 'host=old-db user=postgres require_auth=md5' --logical"),
 		Effect:  disrupts,
 		Timeout: longWaitTimeout,
 		Flags: []cli.Flag{
-			&cli.StringFlag{Name: "from", Usage: "connection string or URI (`DSN`) with all hosts of the source"},
+			&cli.StringFlag{Name: "from", Usage: "connection string or URI (`DSN`) with all hosts of the source, or a cluster"},
 			teamFlag("`TEAM` that owns the cluster"),
 			&cli.IntFlag{Name: "instances", Value: 3, Usage: "`NUMBER` of instances"},
 			&cli.StringFlag{Name: "volume-size", Usage: "`SIZE` of each instance, such as 50Gi (default: twice the source)"},
@@ -72,37 +76,18 @@ func importCluster(ctx context.Context, s *session, args []string) error {
 	}
 
 	next := "continue with pgctl migration cutover " + name + " --await-shutdown"
-	if request.Logical {
+	if request.Logical || request.Cluster != "" {
 		next = "stop the source's writers and run pgctl migration cutover " + name
 	}
 	s.progressf("%s: once pgctl status %s is healthy, %s", name, name, next)
 	return nil
 }
 
-func (s *session) importRequest(name string) (api.ImportRequest, error) {
-	if s.String("from") == "" {
-		return api.ImportRequest{}, usageError("--from DSN is required")
-	}
-	source, credentials, err := client.ParseSource(s.String("from"))
-	if err != nil {
-		return api.ImportRequest{}, err
-	}
-
-	if credentials[api.SourcePasswordKey] == "" {
-		s.slowNotice.Stop()
-		prompt := "Password of " + credentials[api.SourceUsernameKey] + " on the source: "
-		credentials[api.SourcePasswordKey], err = terminalPrompter{}.Secret(prompt)
-		if err != nil {
-			return api.ImportRequest{}, model.AsError(err).WithHint("set PGPASSWORD, or add the source to ~/.pgpass")
-		}
-	}
-
-	return api.ImportRequest{
+func (s *session) importRequest(name string) (request api.ImportRequest, err error) {
+	request = api.ImportRequest{
 		Name:                 name,
 		Team:                 s.String("team"),
 		Instances:            s.Int("instances"),
-		Standby:              source,
-		Credentials:          credentials,
 		VolumeSize:           s.String("volume-size"),
 		AllowCollationChange: s.Bool("allow-collation-change"),
 		AllowDataLoss:        s.Bool("allow-data-loss"),
@@ -110,7 +95,30 @@ func (s *session) importRequest(name string) (api.ImportRequest, error) {
 		Version:              s.Int("postgres-version"),
 		Databases:            s.StringSlice("database"),
 		SkipExtensions:       s.StringSlice("skip-extension"),
-	}, nil
+	}
+
+	switch from := s.String("from"); {
+	case from == "":
+		return request, usageError("--from DSN is required")
+	case !strings.ContainsAny(from, "=:"):
+		request.Cluster = from
+		if !s.IsSet("instances") {
+			request.Instances = 0
+		}
+		return request, nil
+	}
+
+	request.Standby, request.Credentials, err = client.ParseSource(s.String("from"))
+	if err != nil || request.Credentials[api.SourcePasswordKey] != "" {
+		return request, err
+	}
+	s.slowNotice.Stop()
+	prompt := "Password of " + request.Credentials[api.SourceUsernameKey] + " on the source: "
+	request.Credentials[api.SourcePasswordKey], err = terminalPrompter{}.Secret(prompt)
+	if err != nil {
+		return request, model.AsError(err).WithHint("set PGPASSWORD, or add the source to ~/.pgpass")
+	}
+	return request, nil
 }
 
 func (s *session) startImport(ctx context.Context, request api.ImportRequest, plan api.ImportPlan) error {
@@ -125,17 +133,27 @@ func (s *session) startImport(ctx context.Context, request api.ImportRequest, pl
 		return err
 	}
 
+	if err := s.storeImportSecrets(ctx, request, plan); err != nil {
+		return err
+	}
+	s.noteChange(true)
+	_, err := s.api.Apply(ctx, "import", []byte(plan.Manifest), false)
+	return err
+}
+
+func (s *session) storeImportSecrets(ctx context.Context, request api.ImportRequest, plan api.ImportPlan) error {
+	if request.Cluster != "" {
+		request.StoreSecrets = true
+		_, err := s.api.PlanImport(ctx, request)
+		return err
+	}
+
 	secret := api.Secret{Owner: model.Owner(request.Team), Name: plan.Secret, Data: map[string][]byte{}}
 	maps.Copy(request.Credentials, plan.Proof)
 	for key, value := range request.Credentials {
 		secret.Data[key] = []byte(value)
 	}
-	if _, err := s.api.PutSecrets(ctx, []api.Secret{secret}, false); err != nil {
-		return err
-	}
-
-	s.noteChange(true)
-	_, err := s.api.Apply(ctx, "import", []byte(plan.Manifest), false)
+	_, err := s.api.PutSecrets(ctx, []api.Secret{secret}, false)
 	return err
 }
 

@@ -164,7 +164,7 @@ func (s *session) connectAsPerson(ctx context.Context, request *api.DSNRequest) 
 
 	request.User = name
 	request.RootCert = rootCertificateOf(cfg)
-	return cfg.TokenSource(ctx)
+	return cfg.TokenSource(ctx, "")
 }
 
 func (s *session) target() api.Target {

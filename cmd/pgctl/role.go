@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"time"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/client"
@@ -14,28 +13,20 @@ import (
 func passwordCommand() *command {
 	return clientCommand(&command{
 		Name: "password", ArgsUsage: "CLUSTER ROLE", Usage: "print a role's password",
-		Description: withExamples("Prints the password that pgctl keeps for the role.", "pgctl role password shop app"),
-		Prints:      []any{api.Password{}},
+		Description: withExamples(
+			"Prints the password that pgctl keeps for the role, or for a login that a rotation has added.",
+			"pgctl role password shop app"),
+		Prints: []any{api.Password{}},
 	}, func(ctx context.Context, s *session, args []string) error {
 		out, err := s.api.Password(ctx, args[0], args[1])
 		if err != nil {
 			return err
 		}
+		if out.NewerLogin != "" {
+			s.progressf("%s has been rotated; applications should log in as %s", out.User, out.NewerLogin)
+		}
 		return s.printPassword(out)
 	})
-}
-
-func rotatePasswordCommand() *command {
-	return clientCommand(&command{
-		Name: "rotate", ArgsUsage: "CLUSTER ROLE", Usage: "give a role a new password",
-		Description: withExamples(
-			"Prints the new password, and exits with status 0 when the primary has it. Sessions stay connected,\n"+
-				"but new ones need the new password.",
-			"pgctl role rotate shop app"),
-		Effect:  disrupts,
-		Timeout: time.Minute,
-		Prints:  []any{api.Password{}, api.ChangeResult{}},
-	}, rotatePassword)
 }
 
 func rotatePassword(ctx context.Context, s *session, args []string) error {

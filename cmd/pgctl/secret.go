@@ -185,10 +185,10 @@ func listSecrets(ctx context.Context, s *session, _ []string) error {
 	}
 
 	return s.print(out.Secrets, func(w io.Writer) {
-		fmt.Fprintln(w, "TEAM\tNAME\tKEYS\tUSED BY")
+		fmt.Fprintln(w, "TEAM\tNAME\tKEYS\tUSED BY\tAGE")
 		for _, e := range out.Secrets {
-			rowf(w, "%s\t%s\t%s\t%s\n", orDash(string(e.Owner)), e.Name, strings.Join(e.Keys, ","),
-				orDash(strings.Join(e.UsedBy, ",")))
+			rowf(w, "%s\t%s\t%s\t%s\t%s\n", orDash(string(e.Owner)), e.Name, strings.Join(e.Keys, ","),
+				orDash(strings.Join(e.UsedBy, ",")), formatDays(e.Updated))
 		}
 	})
 }

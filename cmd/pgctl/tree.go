@@ -60,9 +60,9 @@ func group(name, usage string, commands ...*command) *command {
 }
 
 func clusterGroup() *command {
-	return group("cluster", "edit, reload, undelete, advise, query, compare; pause failover; slots and more",
-		editCommand(), pauseCommand(), resumeCommand(), reloadCommand(), undeleteCommand(), adviseCommand(),
-		queryCommand(), deviationsCommand(), compareCommand(), slotGroup(), leftoverGroup())
+	return group("cluster", "edit, reload, refresh, undelete, advise, query; pause failover; slots and more",
+		editCommand(), pauseCommand(), resumeCommand(), reloadCommand(), refreshCommand(), undeleteCommand(),
+		adviseCommand(), queryCommand(), deviationsCommand(), compareCommand(), slotGroup(), leftoverGroup())
 }
 
 func instanceGroup() *command {
@@ -75,7 +75,7 @@ func databaseGroup() *command {
 
 func roleGroup() *command {
 	return group("role", "list the roles, print or rotate a password, or drop a role",
-		listRolesCommand(), passwordCommand(), rotatePasswordCommand(), dropRoleCommand())
+		listRolesCommand(), passwordCommand(), rotatePasswordCommand(), retireCommand(), dropRoleCommand())
 }
 
 func clientGroup() *command {

@@ -32,10 +32,10 @@ func upCommand() *command {
 				"The installation's keys stay on this machine, in a file encrypted with a passphrase.",
 			"pgctl up -f hosts.yaml --dry-run",
 			"pgctl up -f hosts.yaml",
-			"pgctl up -f new-hosts.yaml --reinitialize"),
+			"pgctl up -f new-hosts.yaml --reinitialize --kit-file prod-kit.age"),
 		Effect: disrupts,
 		Prints: []any{[]fleet.HostPlan{}},
-		Flags:  append(upFlags(), caFromFlag("for a new installation"), reinitializeFlag()),
+		Flags:  slices.Concat(upFlags(), []cli.Flag{caFromFlag("for a new installation")}, reinitializeFlags()),
 		Run: func(ctx context.Context, s *session, _ []string) error {
 			inventory, err := s.readInventory()
 			if err != nil {
@@ -125,10 +125,13 @@ func caFromFlag(purpose string) cli.Flag {
 	return &cli.StringFlag{Name: "ca-from", Usage: "`DIR` with ca.pem and ca-key.pem, " + purpose}
 }
 
-func reinitializeFlag() cli.Flag {
-	return &cli.BoolFlag{
-		Name: "reinitialize", Usage: "after the loss of all hosts, set the old keys aside and start again",
-	}
+func reinitializeFlags() []cli.Flag {
+	return append(kitFlags(),
+		&cli.BoolFlag{Name: "reinitialize", Usage: "after the loss of all hosts, set the old keys aside and start again"},
+		&cli.BoolFlag{
+			Name: "new-ca", Usage: "with --reinitialize, make a new root CA, as for a rehearsal or after a compromise",
+		},
+	)
 }
 
 // up completes opts from the flags, runs fleet.Up and prints the outcome.
@@ -139,6 +142,18 @@ func (s *session) up(ctx context.Context, opts fleet.UpOptions) (fleet.UpResult,
 	opts.ShowPlan = s.printHostPlans
 	opts.Passphrase = func(isNew bool) (string, error) {
 		return s.readPassphrase(opts.Inventory.List.Installation, isNew)
+	}
+
+	opts.NewCA = s.Bool("new-ca")
+	if (opts.NewCA || s.IsSet("kit-file")) && !opts.Reinitialize {
+		return fleet.UpResult{}, usageError("--new-ca and --kit-file need --reinitialize")
+	}
+	if s.IsSet("kit-file") {
+		kit, err := s.readKit()
+		if err != nil {
+			return fleet.UpResult{}, err
+		}
+		opts.Kit = &kit
 	}
 
 	result, err := fleet.Up(ctx, opts)

@@ -154,6 +154,10 @@ var routineOperations = []recoveryOperation{
 		name: "copy everything", weight: 1, kind: model.OpClone, closes: 1, points: ofRestore,
 		needs: (*rr).haveBackup, run: (*rr).copyLatest,
 	},
+	{
+		name: "refresh a copy", weight: 1, kind: model.OpRefresh, points: []string{whenRunning},
+		needs: func(r *rr) { r.awaitBackups(1) }, run: (*rr).refreshCopy,
+	},
 	{name: "copy TARGET", weight: 2, kind: model.OpClone, closes: 1, points: ofRestore, run: (*rr).copyMoment},
 }
 
@@ -638,6 +642,21 @@ func (r *recoveryRound) clone(at time.Time) {
 		r.check(name, want, facts)
 	}
 	_, _ = runCLI("", "delete", name, "--confirm", name, "--keep", "0", "--wait=false") // or else at the end of the round
+}
+
+// refreshCopy makes a copy, and checks that a refresh brings it all that the cluster has acknowledged since.
+func (r *recoveryRound) refreshCopy() {
+	name := r.newName(r.name + "-c")
+	r.kind = model.OpClone
+	r.applyManifest(r.manifest(name, 1, "clone: {cluster: "+r.name+"}"))
+
+	r.kind = model.OpRefresh
+	want := oracle.Period{From: time.Now()}
+	r.do("", "cluster", "refresh", name, "--confirm", name, operationTimeout)
+	facts := r.observe(name)
+	want.To = time.Now()
+	r.check(name, want, facts)
+	r.do("", "delete", name, "--confirm", name, "--keep", "0", "--wait=false")
 }
 
 func (r *recoveryRound) copyLatest() { r.clone(time.Time{}) }

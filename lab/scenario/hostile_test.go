@@ -80,7 +80,7 @@ func (l *hostile) prepare() {
 	connect := func(token string) *client.Client {
 		c, err := client.New(client.Config{
 			Addresses: l.lab.Operator().Addresses[:1], CA: l.lab.Operator().CA, Dial: l.dial,
-			TokenSource: func(context.Context) (string, error) { return token, nil },
+			TokenSource: func(context.Context, string) (string, error) { return token, nil },
 		})
 		l.must(err)
 		l.Cleanup(c.Close)

@@ -92,7 +92,11 @@ func TestRecoveryFromStoreFormat4(t *testing.T) {
 		w := newWorkstation(t, containerTestbed{lab}, build)
 		host := lab.Hosts()[i+1]
 		w.shellAt(host.Address.String(), "rm -r "+hosts.Repository+" && cp -a "+saved+" "+hosts.Repository)
-		w.mustRunSSH("up", "-f", w.listWithBackups(i+2), "--reinitialize")
+		install := []string{"up", "-f", w.listWithBackups(i + 2), "--reinitialize"}
+		if build == binary {
+			install = append(install, "--kit-file", kit)
+		}
+		w.mustRunSSH(install...)
 		t.Log(w.mustRun("system", "recover", repository, "--kit-file", kit))
 
 		if got := w.query("shop", "select count(*) from numbers"); got != "100" {

@@ -36,6 +36,7 @@ func TestRecoveryOnNewHosts(t *testing.T) {
 	before := w.addresses()
 	earlier := w.insertAndSave(1)
 	w.insertAndSave(2)
+	application := w.verifyingApplication()
 
 	list := w.listHosts(3, 4)
 	w.expectRefusal("is not lost", "up", "-f", list, "--reinitialize")
@@ -52,16 +53,56 @@ func TestRecoveryOnNewHosts(t *testing.T) {
 	}
 	command := []string{"system", "recover", repository, "--kit-file", kit}
 	t.Log(w.mustRun(append(command, "--dry-run")...))
+	w.checkLostOperatorIsRefused(3)
+	w.mustRun(append(command, "--selector", "name=shop")...)
+	if list := w.mustRun("list"); strings.Contains(list, "analytics") || !strings.Contains(list, "shop") {
+		t.Errorf("after the recovery of shop alone:\n%s", list)
+	}
 	w.checkRecovery(command, before, "2")
+	w.shellAt(lossAddress(3), application)
 	w.insertAndSave(3)
 
 	w.lose("h3", "h4")
 	w = newWorkstation(t, containerTestbed{lab}, binary)
-	w.mustRunSSH("up", "-f", w.listHosts(5), "--reinitialize")
+	w.expectRefusal("lacks the root CA", "up", "-f", w.listHosts(5), "--reinitialize")
+	w.mustRunSSH("up", "-f", w.listHosts(5), "--reinitialize", "--kit-file", kit)
 	w.checkRecovery(command, before, "3")
+	w.shellAt(lossAddress(5), application)
 	w.mustRun("clone", "shop", "shop-old", "--to-time", earlier)
 	if got := w.query("shop-old", "select count(*) from numbers"); got != "1" {
 		t.Errorf("a restore to before both losses has %s rows, want 1", got)
+	}
+}
+
+// verifyingApplication returns a script that connects to shop's virtual IP with its present password and root CA.
+func (w *workstation) verifyingApplication() string {
+	root := w.mustRun("access", "certificate", "ca")
+	password := strings.TrimSpace(w.mustRun("role", "password", "shop", "postgres"))
+	shop := w.addresses()[0]
+	isOfPrimary := func(ip model.VirtualIP) bool { return ip.Service == model.ServicePrimary }
+	primary := slices.IndexFunc(shop.VirtualIPs, isOfPrimary)
+	return fmt.Sprintf(`echo '%s' >/tmp/root.pem; for try in $(seq 30); do
+		PGPASSWORD=%s psql 'host=%s port=%d user=postgres sslmode=verify-full sslrootcert=/tmp/root.pem' -c '' && exit
+		sleep 1; done; false`, root, password, shop.VirtualIPs[primary].Address, shop.Port)
+}
+
+// checkLostOperatorIsRefused presents the certificate of the lost installation's operator to a new host. The client of
+// pgctl is not used, since it might refuse by itself.
+func (w *workstation) checkLostOperatorIsRefused(host int) {
+	config := filepath.Join(w.home, ".config", "pgctl")
+	lost, _ := filepath.Glob(config + "/prod-lost-*")
+	for dir, isAccepted := range map[string]bool{lost[0]: false, config + "/prod": true} {
+		cert, certErr := os.ReadFile(dir + "/operator.pem")
+		key, keyErr := os.ReadFile(dir + "/operator-key.pem")
+		if certErr != nil || keyErr != nil {
+			w.Fatal(certErr, keyErr)
+		}
+		out := w.shellAt(lossAddress(host), fmt.Sprintf(`echo '%s%s' >/tmp/operator.pem
+			printf 'GET /v1/hosts HTTP/1.0\r\n\r\n' |
+				openssl s_client -quiet -cert /tmp/operator.pem -connect %s:7432 2>&1 || true`, cert, key, lossAddress(host)))
+		if strings.Contains(out, "200 OK") != isAccepted {
+			w.Errorf("with the certificate in %s:\n%s", dir, out)
+		}
 	}
 }
 
@@ -72,7 +113,7 @@ func wantAsInGuide(t *testing.T, output string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, rest, _ := strings.Cut(string(page), "--reinitialize\n```\n\n```text\n")
+	_, rest, _ := strings.Cut(string(page), "--kit-file prod-kit.age\n```\n\n```text\n")
 	shown, _, _ := strings.Cut(rest, "```")
 	shown = strings.Replace(shown, "3 hosts, 3 servers", "2 hosts, 1 server", 1) // this installation is smaller
 

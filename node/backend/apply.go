@@ -115,7 +115,7 @@ func checkRevision(r *http.Request, view server.View, documents []manifest.Docum
 		return err
 	}
 	if len(documents) != 1 {
-		return model.Invalid("revision", "requires a manifest with exactly one cluster")
+		return model.Invalid("revision", "the manifest must have exactly one cluster, but has %d", len(documents))
 	}
 
 	name := documents[0].Cluster.Name

@@ -3,6 +3,7 @@ package backend
 import (
 	"slices"
 	"strings"
+	"unicode"
 
 	"github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
@@ -70,7 +71,10 @@ func checkVolumes(hosts []*model.Host, current, wanted *model.Cluster) (refused 
 		}
 
 		changed := current == nil || current.Spec.Volume(kind) != v
+		resized := current == nil || current.Spec.Volume(kind).Size != v.Size
 		switch {
+		case resized && v.Size != "" && model.SizeBytes(v.Size) < leastUsableSize:
+			refused = append(refused, tooSmall(v.Size).At(kind.Field()+".size"))
 		case changed && kind == model.WALVolume && v.Pool != "" && !exists:
 			refused = append(refused, model.Errorf(model.CodeRefused, "no host has storage pool %s", v.Pool).
 				At(kind.Field()+".storageClass").WithHint("see pgctl host show"))
@@ -85,6 +89,33 @@ func checkVolumes(hosts []*model.Host, current, wanted *model.Cluster) (refused 
 		}
 	}
 	return refused, warnings
+}
+
+// leastUsableSize is the bytes that an empty cluster and its first few WAL segments take.
+const leastUsableSize = 100_000_000
+
+// tooSmall refuses the size of a volume. Its hint assumes that the unit was forgotten or mistaken.
+func tooSmall(size string) *model.Error {
+	refusal := model.Errorf(model.CodeRefused, "%s means %s, which is too small for PostgreSQL",
+		size, model.FormatBytes(model.SizeBytes(size)))
+	number := strings.TrimRightFunc(size, unicode.IsLetter)
+	return refusal.WithHint("use at least 100M, and write gigabytes as in %.20sGi", number)
+}
+
+// checkSharedBuffers refuses a new value of shared_buffers with which PostgreSQL could not run on one of hosts.
+func checkSharedBuffers(hosts []*model.Host, current, wanted *model.Cluster) *model.Error {
+	buffers := pgconfig.SharedBuffers(wanted.Spec.Parameters)
+	if current != nil && buffers <= pgconfig.SharedBuffers(current.Spec.Parameters) {
+		return nil
+	}
+	for _, h := range hosts {
+		if h.Capacity != nil && h.Capacity.Memory > 0 && buffers >= h.Capacity.Memory {
+			return model.Errorf(model.CodeRefused, "%s is more than all the memory of %s, which has %s",
+				model.FormatBytes(buffers), h.Name, model.FormatBytes(h.Capacity.Memory)).
+				At("spec.postgresql.parameters.shared_buffers").WithHint("a quarter of the instance's memory is usual")
+		}
+	}
+	return nil
 }
 
 // explainTuning adds to the changes of derived parameters how they were derived. current is nil for a new cluster.

@@ -280,7 +280,9 @@ func liveStatus(received node.InstanceReport, primaryLSN model.LSN) api.LiveStat
 
 	if !r.Primary && primaryLSN > 0 && r.End.LSN > 0 {
 		lag := max(int64(primaryLSN)-int64(cmp.Or(r.Replayed, r.End.LSN)), 0)
-		live.LagBytes = &lag
+		if lag > 0 || live.Streaming { // otherwise it may only have reached the last report of a primary that is gone
+			live.LagBytes = &lag
+		}
 	}
 	return live
 }

@@ -134,6 +134,8 @@ func (m maintenance) planRestart(now time.Time) []string {
 	switchesOver := false
 	for _, i := range m.toRestart() {
 		switch {
+		case i.Incarnation != l.Primary && !m.answers(i):
+			standbys = append(standbys, "restart standby "+i.Name+"; it does not answer, so the restart waits for it")
 		case i.Incarnation != l.Primary:
 			standbys = append(standbys, "restart standby "+i.Name)
 		case m.request.RestartMode() == model.RestartInPlace || l.Phase == model.Following || m.cluster.Spec.Instances == 1:
@@ -161,6 +163,13 @@ func (m maintenance) planRestart(now time.Time) []string {
 		lines = append(lines, "the restart waits until automatic failover is resumed")
 	}
 	return lines
+}
+
+// answers reports whether the host of an instance has sent a recent heartbeat for it.
+func (m maintenance) answers(i model.Instance) bool {
+	return slices.ContainsFunc(m.live, func(l api.LiveStatus) bool {
+		return l.Incarnation == i.Incarnation && l.Current().State != api.StateUnreachable
+	})
 }
 
 // hasOnlyNewcomers reports whether every standby is one that a rolling restart keeps the primary off.

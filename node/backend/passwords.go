@@ -6,10 +6,12 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/dryrun"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/server"
 	pgconfig "github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/raftstore/fsm"
@@ -21,7 +23,11 @@ func (h *handlers) password(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	user := r.PathValue("user")
-	text, err := h.passwordOf(r.Context(), c.Name, user)
+	role, key := resolveUser(view.State, c.Name, user)
+	if err := secrets.CheckPasswordAccess(r, c, role); err != nil {
+		return err
+	}
+	text, err := h.passwordOf(r.Context(), c.Name, key)
 	if err != nil {
 		return err
 	}
@@ -29,6 +35,9 @@ func (h *handlers) password(w http.ResponseWriter, r *http.Request) error {
 	w.Header().Set("Cache-Control", "no-store")
 	m := view.Meta
 	out := api.Password{Meta: m, Cluster: c.Name, User: user, Password: text}
+	if login := secrets.CurrentLogin(view.State, c, role); login != user {
+		out.NewerLogin = login
+	}
 	if c.Spec.Standby.Enabled() && !view.State.HasSourcePassword(c, user) {
 		out.Warning = c.Name + " is a standby cluster: until its promotion, role " + user +
 			" has the password that it has in the source, which may differ from the stored one"
@@ -40,13 +49,28 @@ func (h *handlers) password(w http.ResponseWriter, r *http.Request) error {
 	return server.WriteJSON(w, m, out)
 }
 
+// resolveUser returns the role for which a user name stands, and the key of its password. They differ for a login.
+func resolveUser(state *fsm.State, cluster, user string) (role, key string) {
+	if _, isRole := state.Secret(cluster, user); !isRole {
+		for s := range state.Secrets(cluster) {
+			if login, ok := model.ParseLogin(s.User); ok && login.Name() == user {
+				return login.Role, s.User
+			}
+		}
+	}
+	return user, user
+}
+
 func (h *handlers) rotatePassword(w http.ResponseWriter, r *http.Request) error {
-	_, c, err := server.ReadCluster(r)
+	view, c, err := server.ReadCluster(r)
 	if err != nil {
 		return err
 	}
 	user := r.PathValue("user")
-	text, index, err := h.rotate(r.Context(), c.Name, user)
+	if err := secrets.CheckPasswordAccess(r, c, user); err != nil {
+		return err
+	}
+	text, index, err := h.rotate(r.Context(), view.State, c, user)
 	if err != nil {
 		return err
 	}
@@ -81,23 +105,25 @@ func (h *handlers) passwordOf(ctx context.Context, cluster, user string) (string
 }
 
 // rotate returns once the new password is committed; it takes effect in PostgreSQL shortly afterwards.
-func (h *handlers) rotate(ctx context.Context, cluster, user string) (string, uint64, error) {
+func (h *handlers) rotate(
+	ctx context.Context, state *fsm.State, c *model.Cluster, user string,
+) (string, uint64, error) {
 	if user == pgconfig.ReplicationRole {
-		return h.rotateReplication(ctx, cluster)
+		return h.rotateReplication(ctx, c.Name)
 	}
 	if strings.Contains(user, "/") {
 		return "", 0, model.Invalid("user", "%.80q is not the name of a role", user)
 	}
-	if _, err := h.passwordOf(ctx, cluster, user); err != nil {
+	if _, err := h.passwordOf(ctx, c.Name, user); err != nil {
 		return "", 0, err
 	}
 
-	password, secret, err := h.Secrets.NewPassword(cluster, user)
+	rotated, err := secrets.Rotate(h.Store, state, c, user, api.StepReplace, time.Now())
 	if err != nil {
 		return "", 0, err
 	}
-	index, err := server.Commit(ctx, h.Store, fsm.PutSecrets{Secrets: []model.Secret{secret}, Replace: true})
-	return password, index, err
+	index, err := server.Commit(ctx, h.Store, fsm.PutSecrets{Secrets: rotated.Rows, Replace: true})
+	return rotated.Password, index, err
 }
 
 // rotateReplication keeps the previous password, which members use for those that have not replayed the change.

@@ -78,6 +78,9 @@ func checkHosts(state *fsm.State, current, wanted *model.Cluster) (refused []*mo
 			WithHint("%s", remedy(r, hosts, wanted.Spec.Version)))
 	}
 
+	if problem := checkSharedBuffers(hosts, current, wanted); problem != nil {
+		refused = append(refused, problem)
+	}
 	warnings = append(warnings, checkPrimaryDataCenter(hosts, wanted)...)
 	warnings = append(warnings, model.BugWarnings(hosts, wanted.Spec.Version)...)
 	if problem := checkPgBouncer(hosts, wanted); problem != nil && current != nil && current.Spec.Pooler.Enabled() {

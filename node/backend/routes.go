@@ -9,6 +9,7 @@ import (
 	"github.com/pgctl/pgctl/api/rebalance"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/model/settings"
+	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/server"
 )
 
@@ -92,14 +93,15 @@ func (h *handlers) clusterRoutes() []server.Route {
 			},
 		},
 		{
-			Method: "GET", Path: "/users/{user}/password", Role: model.Admin, Handler: h.password, AuditReads: true,
+			Method: "GET", Path: "/users/{user}/password", Role: model.Operator, Handler: h.password, AuditReads: true,
 			Doc: server.Doc{
 				ID: "getPassword", Summary: "Get the password of a managed role", Blocking: true, Response: api.Password{},
+				Description: secrets.OperatorsPasswords,
 			},
 		},
-		{Method: "POST", Path: "/users/{user}/password", Role: model.Admin, Handler: h.rotatePassword, Doc: server.Doc{
+		{Method: "POST", Path: "/users/{user}/password", Role: model.Operator, Handler: h.rotatePassword, Doc: server.Doc{
 			ID: "rotatePassword", Summary: "Rotate the password of a managed role", Response: api.Password{},
-			Params: []string{server.DryRunDoc},
+			Description: secrets.OperatorsPasswords, Params: []string{server.DryRunDoc},
 		}},
 		{Method: "GET", Path: "/view", Role: model.Viewer, Handler: h.view, Doc: server.Doc{
 			ID: "getView", Summary: "Get the input of the latest failover decision (for debugging; the format is unstable)",

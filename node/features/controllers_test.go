@@ -24,6 +24,8 @@ var packageTests = map[string]string{
 	"handover":              "handover TestRecordsFollowTheInstances",
 	"log-export":            "features/logs TestExportResumes",
 	"major-upgrades":        "features TestUpgradeWaitsForItsWindow",
+	"refresh":               "features/refresh TestScheduleTriesOnceANight",
+	"refresh-schedule":      "features/refresh TestScheduleTriesOnceANight",
 	"operations":            "features TestFleetInVirtualTime",
 	"owner-changes":         "features TestAdoptionIsGivenUpWithALostHost",
 	"password-rotation":     "secrets TestPasswordIsReplacedOnSchedule",

@@ -41,12 +41,14 @@ import (
 	"github.com/pgctl/pgctl/node/features/migrations"
 	"github.com/pgctl/pgctl/node/features/oidc"
 	"github.com/pgctl/pgctl/node/features/operatorconfig"
+	"github.com/pgctl/pgctl/node/features/passwords"
 	"github.com/pgctl/pgctl/node/features/pgviews"
 	"github.com/pgctl/pgctl/node/features/poolers"
 	"github.com/pgctl/pgctl/node/features/ports"
 	"github.com/pgctl/pgctl/node/features/pprof"
 	"github.com/pgctl/pgctl/node/features/prewarm"
 	"github.com/pgctl/pgctl/node/features/problems"
+	"github.com/pgctl/pgctl/node/features/refresh"
 	"github.com/pgctl/pgctl/node/features/releases"
 	"github.com/pgctl/pgctl/node/features/repositories"
 	"github.com/pgctl/pgctl/node/features/scrub"
@@ -146,6 +148,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 		upgrades.New(env, func() []health.Rules { return all.Health }),
 		backups.New(env, d.Offline, finder.Drops, seriesSizes), // reviews the changes as upgrades has corrected them
 		clones.New(env, storage.PoolSpace),                     // needs the origin that backups has found
+		refresh.New(env, d.API),
 		applications.New(env, knownClients),
 		clients.New(knownClients),
 
@@ -167,6 +170,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 		leftovers.New(env, d.Janitor),
 		logs.New(env, logReader),
 		metrics.New(env, measured, d.API),
+		passwords.New(env, knownClients),
 		patroni.New(env),
 		oidc.New(env),
 		pgviews.New(env),

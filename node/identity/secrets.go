@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/membership"
@@ -85,7 +86,7 @@ func (s *Secrets) decryptPasswords(cluster string) (map[string]string, error) {
 		passwords[secret.User] = string(plaintext)
 
 		if secret.Revision <= restore.Index {
-			restore.Passwords = append(restore.Passwords, roleOf(secret))
+			restore.Passwords = append(restore.Passwords, secret.UserName())
 		}
 	}
 	if len(restore.Passwords) > 0 { // otherwise the cluster is younger than the restore
@@ -99,20 +100,12 @@ func (s *Secrets) decryptPasswords(cluster string) (map[string]string, error) {
 	return passwords, nil
 }
 
-// roleOf returns the name that the role of a password has in PostgreSQL.
-func roleOf(secret model.Secret) string {
-	if login, ok := model.ParseLogin(secret.User); ok {
-		return login.Name()
-	}
-	return secret.User
-}
-
 // NewPassword generates a password for a role and returns it with its encrypted form, which the caller must store. It
 // returns CodeRefused on an agent, which has no secret key.
 func (s *Secrets) NewPassword(cluster, role string) (string, model.Secret, error) {
 	password := named.NewPassword()
 	ciphertext, err := s.Store.Encrypt([]byte(password))
-	return password, model.Secret{Cluster: cluster, User: role, Ciphertext: ciphertext}, err
+	return password, model.Secret{Cluster: cluster, User: role, Ciphertext: ciphertext, Since: time.Now().UTC()}, err
 }
 
 // GenerateMissing generates passwords for the roles of a cluster that have none in the local state, including the

@@ -109,13 +109,16 @@ func (d Disks) linkedRoot(instance string, kind model.VolumeKind) (string, error
 	}
 }
 
-// ServerLog returns the path of the PostgreSQL log of a local instance, which need not exist yet.
+// ServerLog returns the path of the PostgreSQL log of a local incarnation, which may have been replaced. The log need
+// not exist.
 func (d Disks) ServerLog(i model.Instance) string {
 	root, err := os.Readlink(d.Link(i.Name))
 	if err != nil {
 		root = d.defaultRoot
 	}
 	pg := &control.Handle{Options: control.Options{Data: root, Name: i.Name, Incarnation: i.Incarnation}}
+	_, err = userfs.Own.Lstat(pg.Dir() + model.ReplacedSuffix)
+	pg.Replaced = err == nil
 	return pg.ServerLog()
 }
 

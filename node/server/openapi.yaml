@@ -799,7 +799,7 @@ paths:
   /clusters/{name}/incidents:
     get:
       operationId: listIncidents
-      summary: Tell the failovers, switchovers and outages of a cluster
+      summary: Tell the failovers, outages and operations that have stopped or changed a cluster
       security: [{certificate: [viewer]}, {token: [viewer]}]
       parameters:
         - {name: name, in: path, required: true, schema: {type: string}}
@@ -1067,6 +1067,30 @@ paths:
         "429": {$ref: '#/components/responses/TooMany'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Error'}
+  /clusters/{name}/refresh:
+    post:
+      operationId: refreshCopy
+      summary: Replace the data of a copy by the present, masked data of its source
+      description: The caller must also have access to the source.
+      security: [{certificate: [operator]}, {token: [operator]}]
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/ChangeResult'}}
+        "400": {$ref: '#/components/responses/Invalid'}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "422": {$ref: '#/components/responses/Refused'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
   /clusters/{name}/release:
     post:
       operationId: releaseCluster
@@ -1139,6 +1163,35 @@ paths:
         "401": {$ref: '#/components/responses/Unauthorized'}
         "403": {$ref: '#/components/responses/Forbidden'}
         "404": {$ref: '#/components/responses/NotFound'}
+        "429": {$ref: '#/components/responses/TooMany'}
+        "503": {$ref: '#/components/responses/Unavailable'}
+        default: {$ref: '#/components/responses/Error'}
+  /clusters/{name}/rotations:
+    post:
+      operationId: rotateCredentials
+      summary: Add a login to declared roles, or end their earlier credentials
+      description: A role that cannot take the step has a refusal, and does not hold up the others.
+      security: [{certificate: [operator]}, {token: [operator]}]
+      parameters:
+        - {name: name, in: path, required: true, schema: {type: string}}
+        - {name: dryRun, in: query, description: 'run all checks, but change nothing', schema: {type: boolean}}
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: '#/components/schemas/RotationRequest'}}
+      responses:
+        "200":
+          description: OK
+          headers: {Pgctl-Index: {$ref: '#/components/headers/Pgctl-Index'}, Pgctl-Age-Ms: {$ref: '#/components/headers/Pgctl-Age-Ms'}}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Rotations'}}
+        "400": {$ref: '#/components/responses/Invalid'}
+        "401": {$ref: '#/components/responses/Unauthorized'}
+        "403": {$ref: '#/components/responses/Forbidden'}
+        "404": {$ref: '#/components/responses/NotFound'}
+        "409": {$ref: '#/components/responses/Conflict'}
+        "413": {$ref: '#/components/responses/TooLarge'}
+        "422": {$ref: '#/components/responses/Refused'}
         "429": {$ref: '#/components/responses/TooMany'}
         "503": {$ref: '#/components/responses/Unavailable'}
         default: {$ref: '#/components/responses/Error'}
@@ -1364,8 +1417,8 @@ paths:
     get:
       operationId: getPassword
       summary: Get the password of a managed role
-      description: The request is recorded in the audit log.
-      security: [{certificate: [admin]}, {token: [admin]}]
+      description: Only the passwords of roles that the manifest declares, except postgres and standby, need no admin. The request is recorded in the audit log.
+      security: [{certificate: [operator]}, {token: [operator]}]
       parameters:
         - {name: name, in: path, required: true, schema: {type: string}}
         - {name: user, in: path, required: true, schema: {type: string}}
@@ -1388,7 +1441,8 @@ paths:
     post:
       operationId: rotatePassword
       summary: Rotate the password of a managed role
-      security: [{certificate: [admin]}, {token: [admin]}]
+      description: Only the passwords of roles that the manifest declares, except postgres and standby, need no admin.
+      security: [{certificate: [operator]}, {token: [operator]}]
       parameters:
         - {name: name, in: path, required: true, schema: {type: string}}
         - {name: user, in: path, required: true, schema: {type: string}}
@@ -2908,8 +2962,8 @@ paths:
     get:
       operationId: getSecret
       summary: Get a secret with its values
-      description: The request is recorded in the audit log.
-      security: [{certificate: [admin]}, {token: [admin]}]
+      description: Only the passwords of roles that the manifest declares, except postgres and standby, need no admin. The request is recorded in the audit log.
+      security: [{certificate: [operator]}, {token: [operator]}]
       parameters:
         - {name: name, in: path, required: true, schema: {type: string}}
         - {name: team, in: query, description: 'a team, or _installation for the secrets of settings; default is the caller''s team, if any', schema: {type: string}}
@@ -4150,6 +4204,7 @@ components:
         mask: {type: string, description: a psql script that runs in the copy before it opens}
         maskUser: {type: string, description: '`maskUser` is the role with whose rights `mask` runs; see ClusterSpec.MaskUser.'}
         keepOldRows: {type: boolean, description: '`keepOldRows` leaves the rows that `mask` has replaced in the files of a thin clone, which then shares more blocks.'}
+        refresh: {type: string, description: '`refresh` says in cron syntax when the copy gets the present data of `cluster`.'}
     CloneManifest:
       type: object
       description: CloneManifest is the response to a CloneRequest.
@@ -4822,8 +4877,8 @@ components:
         subject: {type: string, description: '`subject` is the host or other thing that problem.began and problem.ended are about, if they name no cluster.'}
         standbys: {type: array, items: {type: string}, description: '`standbys` names the instances that may acknowledge commits after rule.confirmed.'}
         divergedWAL: {$ref: '#/components/schemas/DivergedWAL', description: '`divergedWAL` is what wal.diverged reports, unless that WAL could not be read. In revert.repository, its From is the start of the segment with the fork.'}
-        backupOf: {type: string, description: '`backupOf` names the cluster whose backup was used for backup.restored. It is empty for a live clone.'}
-        reached: {type: string, description: '`reached` describes the point up to which backup.restored has replayed WAL. It is for display only.'}
+        backupOf: {type: string, description: '`backupOf` names the cluster whose backup was used for backup.restored, or is wanted by restore.requested. It is empty for a live clone, and for the undoing of a restore.'}
+        reached: {type: string, description: '`reached` describes the point up to which backup.restored has replayed WAL. restore.requested has it unless the restore keeps all commits. Its text is for display only.'}
         inheritedIn: {type: integer, description: '`inheritedIn` is set on commits.unprotected if the primary of that epoch has found the setting at its first look, and its predecessor had not reported it.'}
         comparison: {$ref: '#/components/schemas/Comparison', description: '`comparison` is set on primary.resumed after a cold start.'}
     Events:
@@ -5238,7 +5293,7 @@ components:
         skipExtensions: {type: array, items: {type: string}, description: '`skipExtensions` are left out, with their objects.'}
     ImportPlan:
       type: object
-      description: ImportPlan is the response to an ImportRequest. To carry it out, store the credentials and `proof` as `secret`, and apply `manifest`.
+      description: ImportPlan is the response to an ImportRequest. To carry it out, store the credentials and `proof` as `secret`, and apply `manifest`. For a source in this installation, repeat the request with StoreSecrets instead of storing them.
       required: [index, ageMs, source, version, bytes, secret, manifest]
       properties:
         index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
@@ -5262,6 +5317,8 @@ components:
         instances: {type: integer}
         volumeSize: {type: string, description: 'default: twice the size of the source'}
         standby: {$ref: '#/components/schemas/Standby', description: hosts and ports}
+        cluster: {type: string, description: '`cluster` names a source in this installation, in place of `standby` and `credentials`. The import is then logical, and the team, instances and version default to those of the source.'}
+        storeSecrets: {type: boolean, description: '`storeSecrets` has the daemon store what an import from `cluster` needs: its credentials, and the passwords of its roles.'}
         credentials: {type: object, additionalProperties: {type: string}, description: '`credentials` has the keys of the secret, such as SourcePasswordKey.'}
         allowCollationChange: {type: boolean, description: '`allowCollationChange` turns a difference between the C libraries of source and hosts into a warning.'}
         allowDataLoss: {type: boolean, description: '`allowDataLoss` agrees that the unlogged tables of the source are empty in a physical copy.'}
@@ -5271,13 +5328,15 @@ components:
         skipExtensions: {type: array, items: {type: string}}
     Incident:
       type: object
-      description: Incident is the account of one interruption of a cluster's writes. It is derived anew for each request, so it grows as facts arrive, and loses detail as its events leave the log.
+      description: Incident is the account of one interruption of a cluster's writes, or one change of its data. It is derived anew for each request, so it grows as facts arrive, and loses detail as its events leave the log.
       required: [kind, title, began, cause, wait, loss, lossReason]
       properties:
-        kind: {type: string, enum: [failover, switchover, outage, recovery]}
+        kind: {type: string, enum: [failover, switchover, outage, recovery, operation]}
         title: {type: string, description: such as "failover from shop-0 to shop-1"}
-        began: {type: string, format: date-time, description: 'the time of the request, if no beginning is recorded'}
+        began: {type: string, format: date-time}
         ongoing: {type: boolean}
+        beganUnknown: {type: boolean, description: '`beganUnknown` is true if nothing tells when the incident began. `began` is then the time of the request.'}
+        requestedBy: {type: string, description: '`requestedBy` names the caller who has asked for it, as long as the audit log has that.'}
         cause: {type: string, description: 'what failed, or why a switchover was made'}
         code: {type: string, description: 'the problem that the status showed, if that is known'}
         wait: {type: string, description: 'how long clients could not commit, in words'}
@@ -5947,7 +6006,7 @@ components:
       description: NextRun says when scheduled work is due. It begins later if other work is in its way.
       required: [kind]
       properties:
-        kind: {type: string, enum: [backup, drill, dump, delete-backup, restore, clone, upgrade, move, cutover, restart, reinit, switchover, rotation, delete, scrub, restore-object, copy, adoption, release]}
+        kind: {type: string, enum: [backup, drill, dump, delete-backup, restore, clone, upgrade, move, cutover, restart, reinit, switchover, rotation, delete, scrub, restore-object, refresh, copy, adoption, release]}
         repository: {type: string, enum: [first, second], description: absent for a scrub}
         at: {type: string, format: date-time, description: 'absent if it is due already, or running'}
     ObjectRestore:
@@ -5966,7 +6025,7 @@ components:
         id: {type: integer}
         cluster: {type: string}
         team: {type: string, description: of the cluster}
-        kind: {type: string, enum: [backup, drill, dump, delete-backup, restore, clone, upgrade, move, cutover, restart, reinit, switchover, rotation, delete, scrub, restore-object, copy, adoption, release]}
+        kind: {type: string, enum: [backup, drill, dump, delete-backup, restore, clone, upgrade, move, cutover, restart, reinit, switchover, rotation, delete, scrub, restore-object, refresh, copy, adoption, release]}
         target: {type: string, description: 'what it acts on, such as a backup, an instance or a role'}
         mode: {type: string, enum: [full, keep, revert, extra, slow, logical, repair], description: '`mode` is a variant of the kind, or empty.'}
         repository: {type: string, enum: [first, second], description: '`repository` is the one that a backup, drill, dump or deletion of a backup concerns.'}
@@ -6031,7 +6090,7 @@ components:
       description: 'An OwnerChange is a change of a cluster''s owner in progress: an adoption or a release. The members'' hosts carry out one step at a time. The cluster is pgctl''s exactly while it has instances, so one commit changes the owner.'
       required: [kind, step, began, members]
       properties:
-        kind: {type: string, enum: [backup, drill, dump, delete-backup, restore, clone, upgrade, move, cutover, restart, reinit, switchover, rotation, delete, scrub, restore-object, copy, adoption, release]}
+        kind: {type: string, enum: [backup, drill, dump, delete-backup, restore, clone, upgrade, move, cutover, restart, reinit, switchover, rotation, delete, scrub, restore-object, refresh, copy, adoption, release]}
         step: {type: string, enum: [prepare, pause, disable, stop-primary, stop-standbys, start, verify, compare, revert, check, shut-down, move-out, start-primary, start-standbys, resume, confirm, unknown]}
         began: {type: integer, description: store index at which `step` began}
         done: {type: array, items: {type: string}, description: hosts that have completed `step`}
@@ -6079,6 +6138,7 @@ components:
         user: {type: string}
         password: {type: string, description: empty in a dry run}
         warning: {type: string, description: why PostgreSQL may not accept the password}
+        newerLogin: {type: string, description: '`newerLogin` is the user name that a rotation has added for the role, and that applications should change to.'}
         operation: {type: integer, description: 'after a rotation: it ends when the password is in effect'}
     PauseCause:
       type: object
@@ -6671,6 +6731,7 @@ components:
         settings: {type: object, additionalProperties: {type: string}, description: likely secrets are hidden}
         access: {type: array, items: {$ref: '#/components/schemas/RoleAccess'}, description: if it can log in and is no superuser}
         lastClient: {$ref: '#/components/schemas/Client', description: of the last 8 days}
+        passwordSince: {type: string, format: date-time, description: '`passwordSince` is when pgctl set the role''s password. It is absent if pgctl has none, or does not know its age.'}
     RoleOptions:
       type: object
       description: RoleOptions is what a role has besides its flags.
@@ -6678,6 +6739,19 @@ components:
         memberOf: {type: array, items: {type: string}, description: sorted}
         connectionLimit: {type: integer, description: 0 leaves it alone}
         settings: {type: object, additionalProperties: {type: string}, description: defaults of its sessions}
+    RoleRotation:
+      type: object
+      description: RoleRotation is what a step does to one role.
+      required: [role, changed, login, secret]
+      properties:
+        role: {type: string}
+        changed: {type: boolean}
+        login: {type: string, description: the user name that applications should have afterwards}
+        secret: {type: string, description: the name of the secret with that login and its password}
+        ended: {type: array, items: {type: string}, description: the user names whose earlier passwords stop working}
+        clients: {type: array, items: {$ref: '#/components/schemas/Client'}, description: '`clients` still use the credentials that StepRetire ends.'}
+        refusal: {type: string, description: '`refusal` says why the role was left as it is.'}
+        hint: {type: string, description: for `refusal`}
     Roles:
       type: object
       description: Roles is the response to GET /v1/clusters/{name}/roles.
@@ -6737,6 +6811,24 @@ components:
         newLogin: {type: array, items: {type: string}, description: each rotation adds a Login}
         inPlace: {type: array, items: {type: string}, description: each rotation replaces the password}
         never: {type: array, items: {type: string}, description: exempt from the setting enable_password_rotation}
+    RotationRequest:
+      type: object
+      description: RotationRequest is the body of POST /v1/clusters/{name}/rotations.
+      required: [step]
+      properties:
+        step: {type: string, enum: [add-login, retire, replace]}
+        role: {type: string, description: '`role` is a declared one. If it is empty, the step applies to all that can log in, except postgres and those of usersIgnoringSecretRotation.'}
+        force: {type: boolean, description: '`force` retires credentials although clients still use them, or although that is unknown.'}
+    Rotations:
+      type: object
+      description: Rotations is the response to POST /v1/clusters/{name}/rotations. It has no passwords.
+      required: [index, ageMs, cluster, roles]
+      properties:
+        index: {type: integer, description: 'pass as ?index= to wait for a newer state'}
+        ageMs: {type: integer, description: time since the state was known to be current; 0 for consistent reads}
+        cluster: {type: string}
+        roles: {type: array, items: {$ref: '#/components/schemas/RoleRotation'}}
+        operation: {type: integer, description: '`operation` ends when the changes are in effect. It is absent in a dry run, and if nothing has changed.'}
     RuleConflict:
       type: object
       description: RuleConflict is a rule of an S3 bucket that does not let backups last as long as they are kept.
@@ -6822,7 +6914,7 @@ components:
         team: {type: string}
         name: {type: string}
         keys: {type: array, items: {type: string}}
-        updated: {type: string, format: date-time}
+        updated: {type: string, format: date-time, description: absent for a password of unknown age}
         usedBy: {type: array, items: {type: string}, description: 'clusters, settings and git sources'}
         revision: {type: integer, description: '`revision` changes whenever the values do, so that a client need not read them, which is audited.'}
     SecretPlan:
@@ -7343,7 +7435,7 @@ components:
         durations: {$ref: '#/components/schemas/FailoverDurations'}
         mode: {type: string, enum: [quorum, lease], description: '`mode` is the one that the cluster was in.'}
         cleanShutdown: {type: boolean, description: '`cleanShutdown` is set if the former primary had shut down, and the timeline continues all of its WAL.'}
-        dataLossAccepted: {type: boolean, description: '`dataLossAccepted` is set after a failover with --allow-data-loss. Instances that may hold later commits keep their data instead of being rewound.'}
+        dataLossAccepted: {type: boolean, description: '`dataLossAccepted` is set after a failover with --allow-data-loss, and after any manual one in a restored store. Instances that may hold later commits keep their data instead of being rewound.'}
         verified: {type: boolean, description: '`verified` is set on the record of a store restore if the primary was confirmed without an operator, so that nobody has accepted a loss.'}
         unsafeCommits: {type: boolean, description: '`unsafeCommits` is set if the former primary last reported a setting that lowers synchronous_commit. The store copies it from the cluster''s status.'}
         comparison: {$ref: '#/components/schemas/Comparison', description: '`comparison` is set if no quorum of instances had kept running.'}

@@ -13,6 +13,10 @@ import (
 // marker begins the line of a record.
 const marker = "closed by pgctl: "
 
+// IsClosedSQL is true in a database that has a record.
+const IsClosedSQL = `exists (select from pg_database where datname = current_database()
+	and strpos(shobj_description(oid, 'pg_database'), '` + marker + `') > 0)`
+
 // Grant is one grant of CONNECT on a database.
 type Grant struct {
 	To        string `json:"to"`           // a role, or Public

@@ -67,6 +67,12 @@ func (i *Instance) WriteCertificates(s Secrets) (changed bool, err error) {
 	return changed, nil
 }
 
+// WriteCA lets an incarnation that has no agent yet verify the servers of other instances.
+func (h *Handle) WriteCA(ca []byte) error {
+	_, err := h.write(h.TLS().CA, ca)
+	return err
+}
+
 // WriteLDAPOption writes config.LDAPFile. A running instance then needs a Reload.
 func (i *Instance) WriteLDAPOption(option string) error {
 	_, err := i.write(i.file(config.LDAPFile), []byte(option))

@@ -129,6 +129,16 @@ func (r Rule) MatchesOverTLS(role, database string) Answer {
 	return min(a.matchType(r.Type), matchAny(r.Databases, a.matchDatabase), matchAny(r.Roles, a.matchRole))
 }
 
+// DependsOnName reports whether r applies to a role by its name, and so not to the role's members.
+func (r Rule) DependsOnName(role string) bool {
+	isNamed := func(t Token) bool { return t.Text() == role }
+	coversMembers := func(t Token) bool { return t.Is("all") || t.Text() == "+"+role }
+	if slices.ContainsFunc(r.Roles, coversMembers) {
+		return slices.ContainsFunc(r.Databases, func(t Token) bool { return t.Is("sameuser") })
+	}
+	return slices.ContainsFunc(r.Roles, isNamed)
+}
+
 func (a Attempt) match(r Rule) Answer {
 	matches := min(a.matchType(r.Type), matchAny(r.Databases, a.matchDatabase), matchAny(r.Roles, a.matchRole))
 	if r.Type == "local" {

@@ -26,7 +26,8 @@ var serverHazards = []hazard{
 	{
 		// Where passwords can be read, a role that has none is only known to be in use while it has a session.
 		kind: compare.KindRole,
-		inUse: `select rolname::text from pg_roles r where rolcanlogin and rolname <> session_user and (
+		inUse: `select rolname::text from pg_roles r where rolcanlogin and rolname <> session_user
+			and rolname !~ '^pgctl(_|$)' and (
 			not rolsuper and not has_table_privilege('pg_authid', 'select')
 			or r.oid in (select usesysid from pg_stat_activity where backend_type = 'client backend'))`,
 		fails: `select rolname::text from pg_authid

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/postgres/closure"
 	"github.com/pgctl/pgctl/postgres/session"
 )
 
@@ -82,15 +83,15 @@ func (e *editor) grantAccess(ctx context.Context, subject string, d Database) {
 	}
 	e.grantMissing(ctx, subject, wanted)
 
-	var mayConnect, hasEarlyCreator bool
+	var mayConnect, hasMovedOut, hasEarlyCreator bool
 	readers := model.ReadAccess.Group(d.name)
-	err = e.conn.QueryRow(ctx, "select ("+mayConnectSQL+"), ("+earlyCreatorSQL+")", readers).
-		Scan(&mayConnect, &hasEarlyCreator)
+	err = e.conn.QueryRow(ctx, "select ("+mayConnectSQL+"), "+closure.IsClosedSQL+", ("+earlyCreatorSQL+")", readers).
+		Scan(&mayConnect, &hasMovedOut, &hasEarlyCreator)
 	if err != nil {
 		e.fail(subject, err)
 		return
 	}
-	if !mayConnect {
+	if !mayConnect && !hasMovedOut {
 		e.exec(ctx, subject, "grant connect on database "+session.Quote(d.name)+" to "+session.Quote(readers))
 	}
 	if hasEarlyCreator {

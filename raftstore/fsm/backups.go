@@ -136,13 +136,15 @@ func (s *State) LeavesSecrets(wanted *model.Cluster) bool {
 // CopySource returns the cluster that a live clone may still copy. That ends once the clone has its data, or if the
 // name of the source passes to other data.
 func (s *State) CopySource(clone *model.Cluster) (model.Cluster, bool) {
-	if clone.Status.Data.Origin == nil || !clone.Status.Data.Origin.Live || clone.Deleted != nil {
+	origin := clone.LiveOrigin()
+	if origin == nil || clone.Deleted != nil {
 		return model.Cluster{}, false
 	}
 
 	own, _ := s.Leadership(clone.Name)
-	source, exists := s.Cluster(clone.Status.Data.Origin.Clone.Cluster)
+	source, exists := s.Cluster(origin.Clone.Cluster)
 	l, _ := s.Leadership(source.Name)
-	same := exists && source.Deleted == nil && source.UID(l.SystemID) == clone.Status.Data.Origin.Clone.UID
-	return source, same && own.SystemID == ""
+	same := exists && source.Deleted == nil && source.UID(l.SystemID) == origin.Clone.UID
+	isPending := clone.Status.Restore != nil && clone.Status.Restore.Origin != nil
+	return source, same && (own.SystemID == "" || isPending)
 }

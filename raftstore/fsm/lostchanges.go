@@ -240,7 +240,7 @@ func (v *comparison) compareLeadership(cluster string) {
 	if otherPrimary && kept.Epoch == current.Epoch {
 		used.Epoch++ // both have used it, so the cluster must not stay in it
 	}
-	if primary, elected := v.kept.Primary(cluster); elected && otherPrimary {
+	if primary, elected := v.kept.Primary(cluster); elected && otherPrimary && !knowsPromotion(&current, &kept) {
 		v.add("%s became the primary of cluster %s in epoch %d", primary.Name, cluster, kept.Epoch)
 	} else if kept.Epoch > current.Epoch {
 		v.add("cluster %s reached epoch %d", cluster, kept.Epoch)
@@ -249,6 +249,18 @@ func (v *comparison) compareLeadership(cluster string) {
 	if !v.report.Revert.Partial || v.current.hasInstanceOn(cluster, v.report.Revert.Host) {
 		v.report.Used = append(v.report.Used, used)
 	}
+}
+
+// knowsPromotion reports whether the history of current has the promotion of the primary of kept.
+func knowsPromotion(current, kept *model.Leadership) bool {
+	for _, promotion := range slices.Backward(kept.History) {
+		if promotion.Primary == kept.Primary {
+			return slices.ContainsFunc(current.History, func(r model.TimelineRecord) bool {
+				return r.Primary == promotion.Primary && r.Epoch == promotion.Epoch && r.Timeline == promotion.Timeline
+			})
+		}
+	}
+	return false
 }
 
 func (v *comparison) compareInstances(cluster string) {

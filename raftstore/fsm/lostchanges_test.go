@@ -63,3 +63,17 @@ func TestLostChangesAreNamed(t *testing.T) {
 		t.Error("the revocations were not repeated")
 	}
 }
+
+func TestPromotionInTheHistoryIsNotLost(t *testing.T) {
+	first := model.TimelineRecord{Timeline: 1, Epoch: 1, Primary: "a"}
+	second := model.TimelineRecord{Timeline: 2, Epoch: 2, Primary: "b"}
+	current := &model.Leadership{Primary: "b", History: []model.TimelineRecord{first, second}}
+
+	if !knowsPromotion(current, &model.Leadership{Primary: "a", History: []model.TimelineRecord{first}}) {
+		t.Error("a promotion that a later failover has followed counts as lost")
+	}
+	again := model.TimelineRecord{Timeline: 2, Epoch: 2, Primary: "a"}
+	if knowsPromotion(current, &model.Leadership{Primary: "a", History: []model.TimelineRecord{first, again}}) {
+		t.Error("a lost promotion of the same instance counts as kept")
+	}
+}

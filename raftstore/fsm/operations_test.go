@@ -26,7 +26,7 @@ func wantedAdmission(requested, active model.OperationKind) model.Admission {
 	both := func(requestedIn, activeIn string) bool { return is(requested, requestedIn) && is(active, activeIn) }
 	const repository = "backup drill dump delete-backup"
 	switch {
-	case both("delete", "delete"):
+	case both("delete", "delete refresh"): // a refresh then ends by itself, and deletes its temporary cluster
 		return model.AdmitAlongside
 	case requested == model.OpDelete, both("release", repository+" scrub"):
 		return model.AdmitReplacing
@@ -35,7 +35,7 @@ func wantedAdmission(requested, active model.OperationKind) model.Admission {
 	case active == model.OpDelete, both("delete-backup clone move", "restore clone"), both("restore", "cutover"),
 		both("clone move cutover", "upgrade move cutover"), both("cutover restart switchover scrub", "restore"),
 		both("restore-object", "restore clone cutover"), both("delete-backup", "restore-object"),
-		both("copy", "restore clone"):
+		both("copy", "restore clone"), both("refresh", "refresh restore clone upgrade cutover copy"):
 		return model.AdmitNever
 	case both("restore", repository+" restore clone move restart reinit switchover scrub restore-object"),
 		both("restore upgrade", "upgrade"):

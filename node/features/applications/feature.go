@@ -112,6 +112,7 @@ func (s service) route(what, id string, response any, part func(inventory) any) 
 
 			recent, clientsErr := s.clients.Recent(r.Context(), view.State, c)
 			found.complete(c, teams.NewDeps(s.Env).Sources(r.Context(), c), recent, clientsErr)
+			found.addPasswordAges(view.State.Secrets(c.Name))
 			w.Header().Set("Cache-Control", "no-store")
 			return server.WriteJSON(w, view.Meta, part(found))
 		},

@@ -3,6 +3,7 @@ package applications
 import (
 	"context"
 	"encoding/json"
+	"iter"
 	"slices"
 	"time"
 
@@ -190,6 +191,18 @@ func (i *inventory) complete(
 		r.Access = accessOf[r.Name]
 		hideSecrets(r.Settings)
 		r.LastClient = lastClient(func(c api.Client) bool { return c.Role == r.Name })
+	}
+}
+
+func (i *inventory) addPasswordAges(passwords iter.Seq[model.Secret]) {
+	since := map[string]time.Time{}
+	for p := range passwords {
+		since[p.UserName()] = p.Since
+	}
+	for n := range i.Roles.Roles {
+		if r := &i.Roles.Roles[n]; slices.Contains(r.Attributes, "LOGIN") {
+			r.PasswordSince = since[r.Name]
+		}
 	}
 }
 

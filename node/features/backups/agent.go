@@ -256,11 +256,8 @@ func postRestoreFor(c *model.Cluster, pg *control.Handle) restore.PostRestore {
 		return h
 	}
 
-	h.Mask = restore.Mask{File: pg.MaskFile(), Database: "postgres", User: c.Spec.MaskUser()}
+	h.Mask = restore.Mask{File: pg.MaskFile(), Database: c.Spec.MaskDatabase(), User: c.Spec.MaskUser()}
 	h.Mask.KeepOldRows = c.Status.Data.Origin.Clone.KeepOldRows
-	if declared := slices.Collect(maps.Keys(c.Spec.AllDatabases())); len(declared) == 1 {
-		h.Mask.Database = declared[0]
-	}
 	return h
 }
 

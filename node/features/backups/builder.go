@@ -32,6 +32,7 @@ type buildStatus struct {
 	Incarnation model.Incarnation `json:"incarnation"`
 	Progress    datacopy.Progress `json:"progress"`
 	Backup      string            `json:"backup,omitempty"`  // ID of the one that was restored; empty until then
+	Copied      bool              `json:"copied,omitempty"`  // it is complete, and comes from a running cluster instead
 	Waiting     bool              `json:"waiting,omitempty"` // see restore.RestoreUpdate
 	Failure     *model.Error      `json:"failure,omitempty"` // why it was given up
 	// Findings is what the attempt that was given up has found.
@@ -43,6 +44,7 @@ type buildStatus struct {
 type Builder struct {
 	*Agent
 	NewBuild func(model.Instance, model.Cluster) (*control.Handle, error)
+	TLS      func(model.Incarnation) (cert, key, ca []byte, err error)
 
 	statuses sync.Map // the latest buildStatus of each instance, by name
 }
@@ -100,7 +102,7 @@ func (b *Builder) newStep(key service.Key) service.Step {
 		switch {
 		case ctx.Err() != nil:
 		case err == nil:
-			report(buildStatus{Backup: result.Backup})
+			report(buildStatus{Backup: result.Backup, Copied: result.Backup == ""})
 		case attempts >= maxBuildAttempts || isFinal(err, result.Findings):
 			report(buildStatus{Failure: model.AsError(err).Bounded(), Findings: result.Findings.Bounded()})
 		default:
@@ -180,6 +182,9 @@ func (b *Builder) buildJob(
 	c.Status.Data.Origin = &origin
 	c.Revision = 0 // the Replacer has waited for the flush
 
+	if origin.Live {
+		return b.liveBuildJob(ctx, c, pg)
+	}
 	request, job, err := b.restoreRequest(ctx, c, pg)
 	if err != nil {
 		return job, err
@@ -204,6 +209,18 @@ func (b *Builder) buildJob(
 		request.Standbys = append(request.Standbys, other.Incarnation)
 	}
 	return withRequest(job, &c, request)
+}
+
+// liveBuildJob returns the job of a build that copies a running cluster.
+func (b *Builder) liveBuildJob(ctx context.Context, c model.Cluster, pg *control.Handle) (control.Restore, error) {
+	_, _, ca, err := b.TLS(pg.Incarnation)
+	if err == nil {
+		err = pg.WriteCA(ca)
+	}
+	if err != nil {
+		return control.Restore{}, err
+	}
+	return b.copyJob(ctx, c, pg)
 }
 
 // serveStatus returns the zero value until the build has begun. It never fails.

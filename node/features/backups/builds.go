@@ -85,7 +85,7 @@ func decideBuilds(views []buildView, growing bool) buildsDecision {
 		case growing && n == 0 && v.status.Backup != "":
 			return buildsDecision{failure: fmt.Errorf("the older pgctl on %s would drop the commits made during the "+
 				"restore; upgrade it, or choose a target", v.build.Host)}
-		case v.status.Backup == "" && (!growing || !v.status.Waiting):
+		case v.status.Backup == "" && !v.status.Copied && (!growing || !v.status.Waiting):
 			awaited = cmp.Or(awaited, &v)
 		default:
 			ready = append(ready, v.build)
@@ -149,7 +149,7 @@ func (r *Replacer) completeBuilds(
 		op.Progress = model.Progress{Done: p.Done, Total: p.Total}
 		return nil, operations.Update(ctx, r.Store, op.Run("%.200s on %s, %s",
 			cmp.Or(p.Step, "waiting for the restore"), d.awaited.build.Host, when))
-	case c.Spec.Durability.Strict && lacksStandbys(&c.Spec, d.ready):
+	case c.Spec.Durability.Strict && lacksStandbys(&c.Spec, d.ready) && !next.Origin.Live:
 		return nil, r.giveUp(ctx, state, c, "too many standbys were lost for the strict synchronous mode")
 	}
 

@@ -21,7 +21,8 @@ import (
 
 // catchesUp reports whether a restore has builds that must reach the end of the archive.
 func catchesUp(pending *model.PendingRestore) bool {
-	return pending != nil && pending.Building && len(pending.Builds) > 0 && !pending.Origin.Clone.HasTarget()
+	return pending != nil && pending.Building && len(pending.Builds) > 0 && !pending.Origin.Clone.HasTarget() &&
+		!pending.Origin.Live
 }
 
 // checkServersCatchUp returns CodeRefused while a server is too old to end the builds of such a restore. As the Raft

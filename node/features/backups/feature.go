@@ -39,7 +39,7 @@ func New(env feature.Env, offline bool, drops DropsFunc, sizes *Sizes) feature.F
 	windows := &WindowKeeper{Agent: agent, LiveStatus: env.LiveStatus, RuntimeDir: env.Config.RuntimeDir()}
 	scheduler := Scheduler{Store: env.Store, LiveStatus: env.LiveStatus}
 	replacer := &Replacer{Store: env.Store, Peers: env.Peers, LiveStatus: env.LiveStatus, Clock: env.Clock}
-	builder := &Builder{Agent: agent, NewBuild: env.Postgres.NewBuild}
+	builder := &Builder{Agent: agent, NewBuild: env.Postgres.NewBuild, TLS: env.Postgres.TLS}
 	objects := &objectRestorer{Agent: agent, liveStatus: env.LiveStatus, drops: drops}
 	witness := NewWitness(agent)
 	rules := &ruleKeeper{Agent: agent, conflicts: map[service.Key]model.RuleConflict{}}

@@ -82,8 +82,7 @@ func (h handlers) restore(w http.ResponseWriter, r *http.Request, request api.Re
 	if request.Undo {
 		op.Mode = model.ModeRevert
 	}
-	op, err = operations.Start(r.Context(), h.store, op, set,
-		fsm.Eventf(c.Name, model.SeverityWarning, model.EventRestoreRequested, "requested to %s", plan.Summary))
+	op, err = operations.Start(r.Context(), h.store, op, set, requestEvent(c.Name, pending, plan.Summary))
 	if err != nil {
 		return err
 	}
@@ -92,6 +91,21 @@ func (h handlers) restore(w http.ResponseWriter, r *http.Request, request api.Re
 	plan.Revision = op.Index
 	plan.Operation = op.ID
 	return server.WriteJSON(w, plan.Meta, plan)
+}
+
+// requestEvent records the request for a restore. pending is nil if it cancels one.
+func requestEvent(cluster string, pending *model.PendingRestore, summary string) fsm.RecordEvents {
+	event := model.Event{
+		Severity: model.SeverityWarning, Cluster: cluster, Kind: model.EventRestoreRequested,
+		Message: "requested to " + summary,
+	}
+	if pending != nil && pending.Origin != nil {
+		event.Details.BackupOf = pending.Origin.Clone.Cluster
+		if !catchesUp(pending) {
+			event.Details.Reached = pending.Origin.Clone.DescribeWAL()
+		}
+	}
+	return fsm.RecordEvents{Events: []model.Event{event}}
 }
 
 // repeatsUndo reports whether a request asks for what the last restore operation does. Carrying it out would exchange

@@ -9,6 +9,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/backup/restore"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node"
 	"github.com/pgctl/pgctl/node/feature"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/control"
@@ -33,6 +34,30 @@ func planCopy(source *model.Cluster, current model.Generation, wanted *model.Clu
 		return "a thin clone of the running cluster " + source.Name, nil
 	}
 	return "a copy of the running cluster " + source.Name, nil
+}
+
+// ReplaceByCopy returns the commands that begin a restore in place of c from the running cluster source. The next
+// primary's data is copied while c serves, and its standbys copy that after the stop. It fails like a live clone.
+func ReplaceByCopy(state *fsm.State, c, source *model.Cluster) ([]fsm.Command, error) {
+	primary, hasPrimary := state.Primary(c.Name)
+	if !hasPrimary {
+		return nil, model.Errorf(model.CodeUnavailable, "cluster %s has no primary", c.Name)
+	}
+
+	wanted := *c
+	wanted.Spec.Clone = model.Clone{Cluster: source.Name}
+	origin := newOrigin(wanted.Spec.Clone)
+	origin.Team = source.Team
+	wanted.Status.Data.Origin = origin
+	l, _ := state.Leadership(source.Name)
+	summary, err := planCopy(source, source.Generation(l, nil), &wanted)
+
+	pending := &model.PendingRestore{Origin: origin, Building: true}
+	pending.Builds = []model.Build{{Instance: primary.Name, Host: primary.Host, Incarnation: node.NewIncarnation()}}
+	return []fsm.Command{
+		fsm.SetRestore{Cluster: c.Name, Expect: c.Revision, Restore: pending},
+		requestEvent(c.Name, pending, "replace the data by "+summary),
+	}, err
 }
 
 // planInstanceCopy makes wanted a copy of the instance of source that its spec names.
@@ -134,7 +159,8 @@ func (a *Agent) copyJob(ctx context.Context, c model.Cluster, pg *control.Handle
 		from := pg.Upstream(address, source.Status.Port, "pgctl-copy")
 		from.Passfile = pg.OriginFile()
 		from.Bulk = true
-		if source.Spec.HasHostCertificates() {
+		// A build beside a running cluster knows only pgctl's CA. Channel binding still proves the server.
+		if source.Spec.HasHostCertificates() || (c.Status.Restore != nil && source.Spec.HasOwnCertificate()) {
 			from = from.WithAnyCertificate()
 		}
 		return config.GoConninfo(from)
@@ -230,8 +256,8 @@ func (l *LiveClones) clonesOf(state *fsm.State, source string) []model.Cluster {
 		l.changed = changed
 		l.bySource = map[string][]model.Cluster{}
 		for c := range state.Clusters() {
-			if c.Status.Data.Origin != nil && c.Status.Data.Origin.Live {
-				l.bySource[c.Status.Data.Origin.Clone.Cluster] = append(l.bySource[c.Status.Data.Origin.Clone.Cluster], c)
+			if origin := c.LiveOrigin(); origin != nil {
+				l.bySource[origin.Clone.Cluster] = append(l.bySource[origin.Clone.Cluster], c)
 			}
 		}
 	}

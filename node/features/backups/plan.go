@@ -200,6 +200,8 @@ func sameClone(a, b model.Clone) bool {
 	b.Time = b.Time.UTC()
 	a.Expires = 0
 	b.Expires = 0
+	a.Refresh = ""
+	b.Refresh = ""
 	return a == b
 }
 

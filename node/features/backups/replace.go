@@ -256,7 +256,8 @@ func (r *Replacer) replace(ctx context.Context, state *fsm.State, c *model.Clust
 		}
 	}
 	if pending.Origin != nil && (len(pending.Builds) > 0 || pending.OldPrimaryIsDead) {
-		swap.LacksStandbys = lacksStandbys(&c.Spec, available)
+		awaitsStandbys := pending.Origin.Live && c.Spec.Durability.Strict // a copy builds none beforehand
+		swap.LacksStandbys = lacksStandbys(&c.Spec, available) && !awaitsStandbys
 	}
 
 	message := "the restore was given up"
