@@ -5318,7 +5318,7 @@ components:
         volumeSize: {type: string, description: 'default: twice the size of the source'}
         standby: {$ref: '#/components/schemas/Standby', description: hosts and ports}
         cluster: {type: string, description: '`cluster` names a source in this installation, in place of `standby` and `credentials`. The import is then logical, and the team, instances and version default to those of the source.'}
-        storeSecrets: {type: boolean, description: '`storeSecrets` has the daemon store what an import from `cluster` needs: its credentials, and the passwords of its roles.'}
+        storeSecrets: {type: boolean, description: '`storeSecrets` has the daemon store what an import from `cluster` needs: its credentials, and its roles'' passwords.'}
         credentials: {type: object, additionalProperties: {type: string}, description: '`credentials` has the keys of the secret, such as SourcePasswordKey.'}
         allowCollationChange: {type: boolean, description: '`allowCollationChange` turns a difference between the C libraries of source and hosts into a warning.'}
         allowDataLoss: {type: boolean, description: '`allowDataLoss` agrees that the unlogged tables of the source are empty in a physical copy.'}
