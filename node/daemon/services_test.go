@@ -23,7 +23,7 @@ func TestWhoMayCallPeerMethods(t *testing.T) {
 		peer.ServersOnly: {
 			"advice.facts", "applications.facts", "applications.inventory-page", "applications.lost",
 			"applications.preview", "applications.query", "applications.recreate",
-			"changes.sessions", "check-hosts", "check-link", "checkpoint", "confirm-target",
+			"changes.sessions", "check-hosts", "check-link", "checkpoint", "confirm-target", "doctor-try",
 			"initdb-options", "inspect-source", "installation",
 			"instance-stopped", "leftovers.list", "leftovers.remove", "logs.read", "maintenance", "mark-repository",
 			"parameters", "plan-request", "predict-losses",

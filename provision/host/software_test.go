@@ -19,7 +19,7 @@ func TestSoftwareIsCheckedBeforeAnyChange(t *testing.T) {
 		"unknown":      {},
 		"RHEL 8":       {facts: Facts{Software: Software{Systemd: 239}}, want: "has systemd 239"},
 		"systemd 243":  {facts: Facts{Software: Software{Systemd: 243}}},
-		"failed trial": {facts: Facts{Software: Software{TrialFailure: "status 203"}}, want: "only root can run pgctl"},
+		"failed trial": {facts: Facts{Software: Software{TrialFailure: "status 203"}}, want: "only root may run"},
 		"host in use":  {facts: Facts{CA: "ours", Software: Software{LacksAmcheck: []int{16}}}},
 		"no contrib":   {facts: Facts{Software: Software{LacksAmcheck: []int{16}}}, want: "PostgreSQL 16 lacks amcheck"},
 		"witness":      {desired: DesiredState{Witness: true}, facts: Facts{Software: Software{OfferedMajor: 14}}},
