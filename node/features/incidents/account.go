@@ -52,7 +52,8 @@ func (f *facts) incidents(limit int) []api.Incident {
 		all = append(all, a.tell())
 	}
 
-	all = slices.Concat(all, f.emptyings(all), f.changes())
+	all = append(all, f.emptyings(all)...)
+	all = append(all, f.changes()...)
 	slices.SortStableFunc(all, func(a, b api.Incident) int { return a.Began.Compare(b.Began) })
 	return all[max(0, len(all)-limit):]
 }

@@ -13,17 +13,19 @@ import (
 	"github.com/pgctl/pgctl/raftstore/fsm"
 )
 
-// Virtual time begins at midnight. The source is gone, so each refresh fails at once, and waits for the next night.
+// Virtual time begins at midnight. The cluster is no copy, so each refresh fails at once, and waits for the next night.
 func TestScheduleTriesOnceANight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		in := featuretest.Start(t, func(env feature.Env) feature.Feature { return New(env, http.NotFoundHandler()) })
-		in.Commit(fsm.PutCluster{Cluster: *staging()})
+		c := staging()
+		c.Status.Data.Origin = nil
+		in.Commit(fsm.PutCluster{Cluster: *c})
 		wantFailures := func(after time.Duration, want int) {
 			t.Helper()
 			in.Sleep(after)
 			failures := 0
 			for _, e := range in.State().Events(fsm.EventFilter{Cluster: "stg"}) {
-				if e.Kind == model.EventRefreshFailed && strings.Contains(e.Message, "shop does not exist") {
+				if e.Kind == model.EventRefreshFailed && strings.Contains(e.Message, "not created as a copy") {
 					failures++
 				}
 			}
