@@ -140,7 +140,7 @@ func TestLoginAtIdentityProvider(t *testing.T) {
 	whoAmI := []string{"psql", "club", "--", "-Atc", "SELECT 'I am ' || current_user"}
 	ann.await(t, "I am ann", whoAmI...)
 	ann.await(t, "oidc:ann has role viewer", "switchover", "club", "--yes")
-	ann.await(t, "role admin is required", "psql", "club", "-U", "app")
+	ann.await(t, "role operator is required", "psql", "club", "-U", "app")
 	mustRun(t, "system", "setting", "set", "oidc.member_role", "operator")
 	ann.await(t, "restricted to the clusters of team acme", "apply", "--yes", "-f", otherTeamsManifest(t))
 	waitForOutput(t, []string{"events", "--audit"}, "oidc:ann")

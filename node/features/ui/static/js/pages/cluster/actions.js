@@ -274,8 +274,8 @@ const ALREADY_UNDONE = "Somebody has already asked to undo the restore, so nothi
 /** @typedef {{plan?: API.RestorePlan, body?: API.RestoreRequest, name?: string}} PlannedRestore */
 
 /**
- * @type {Action<PlannedRestore & Record<"time" | "typed", string> &
- *   Record<"inPlace" | "useStandby" | "salvage", boolean>>}
+ * @type {Action<PlannedRestore & {time: string, typed: string, inPlace: boolean, useStandby: boolean,
+ *   salvage: boolean}>}
  */
 function restore(detail, values, set) {
   const { name } = detail.cluster;
