@@ -46,7 +46,7 @@ func TestTokenRoles(t *testing.T) {
 		"viewer reloads":        {viewer, "eve has role viewer", []string{"cluster", "reload", "roles"}},
 		"viewer drains":         {viewer, "role admin is required", []string{"host", "drain", "dev-4", "--yes"}},
 		"other team reloads":    {theirs, "no cluster", []string{"cluster", "reload", "roles"}},
-		"other team's password": {theirs, "role admin is required", []string{"role", "password", "roles", "app"}},
+		"other team's password": {theirs, "no cluster", []string{"role", "password", "roles", "app"}},
 		"operator sets setting": {ours, "role admin is required", []string{"system", "setting", "set", "x", "1"}},
 		"operator adds token": {
 			ours, "role admin is required", []string{"access", "token", "create", "x", "--role", "admin"},

@@ -314,7 +314,7 @@ func hostOf(t testing.TB, cluster, instance string) string {
 // dsn returns the multi-host DSN with which an application reaches the primary.
 func dsn(t testing.TB, cluster string) string {
 	t.Helper()
-	password := strings.TrimSpace(mustRun(t, "role", "password", cluster, "app"))
+	password := getJSON[api.Password](t, "role", "password", cluster, "app").Password
 	text := getJSON[api.DSN](t, "dsn", cluster, "--user", "app", "--driver", "pgx", "--via", "hosts").DSN
 	u, err := url.Parse(text)
 	if err != nil {
