@@ -97,6 +97,7 @@ func (w *workstation) checkLostOperatorIsRefused(host int) {
 		if certErr != nil || keyErr != nil {
 			w.Fatal(certErr, keyErr)
 		}
+		// openssl fails when it is refused, so its output decides. The accepted certificate proves that the command works.
 		out := w.shellAt(lossAddress(host), fmt.Sprintf(`echo '%s%s' >/tmp/operator.pem
 			printf 'GET /v1/hosts HTTP/1.0\r\n\r\n' |
 				openssl s_client -quiet -cert /tmp/operator.pem -connect %s:7432 2>&1 || true`, cert, key, lossAddress(host)))
