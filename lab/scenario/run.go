@@ -41,7 +41,7 @@ type Scenario struct {
 	Short      bool // runs with PGCTL_LAB=short, as in CI
 	NoFailover bool // the fault must not cause a failover
 	// MaxGap is the longest allowed pause in writes. It is generous to tolerate busy machines;
-	// docs/benchmarks.md has the targets.
+	// docs/benchmarks.md has the measured gaps.
 	MaxGap time.Duration
 
 	// causes lists the codes that name the fault. If there is none, new clients must never fail for ten seconds.
