@@ -162,13 +162,40 @@ func (p replayer) runMask(ctx context.Context, s *server, script Mask) (err erro
 	if _, err := conn.Exec(ctx, fmt.Sprintf(createMaskLoginSQL, maskLogin, session.Quote(script.User))); err != nil {
 		return err
 	}
-	if err := p.runMaskScript(ctx, s, script); err != nil {
+	if err := withoutRollbacks(ctx, conn, func() error { return p.runMaskScript(ctx, s, script) }); err != nil {
 		return err
 	}
 	if _, err := conn.Exec(ctx, "drop role "+maskLogin); err != nil {
 		return maskError{err}
 	}
 	return nil
+}
+
+// withoutRollbacks fails if any session rolls a transaction back during run. psql reports no error when \connect does
+// that, or when a script has turned ON_ERROR_STOP off, although the real rows remain.
+func withoutRollbacks(ctx context.Context, conn *pgx.Conn, run func() error) error {
+	before, err := countRollbacks(ctx, conn)
+	if err != nil {
+		return err
+	}
+	if err := run(); err != nil {
+		return err
+	}
+
+	after, err := countRollbacks(ctx, conn)
+	if err == nil && after != before {
+		return maskFailure(`a transaction was rolled back; commit before each \connect, and let no statement fail`)
+	}
+	return err
+}
+
+// countRollbacks first waits for the other sessions to end, since they report their counts only then.
+func countRollbacks(ctx context.Context, conn *pgx.Conn) (count int64, err error) {
+	if err := awaitSolitude(ctx, conn); err != nil {
+		return 0, err
+	}
+	err = conn.QueryRow(ctx, "select sum(xact_rollback)::bigint from pg_stat_database").Scan(&count)
+	return count, err
 }
 
 func (p replayer) runMaskScript(ctx context.Context, s *server, script Mask) error {

@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/pgctl/pgctl/backup/datacopy"
@@ -99,5 +100,29 @@ func TestMaskLeavesNoRealRowsInFiles(t *testing.T) {
 			t.Error("a table was rewritten although the mask has not used it")
 		}
 		pg.Run("pg_amcheck", "--install-missing", "--heapallindexed", "--all")
+	})
+}
+
+func TestMaskThatRollsBackFails(t *testing.T) {
+	pgtest.OnOldestAndNewest(t, func(t *testing.T, version model.PostgresVersion) {
+		pg := pgtest.Start(t, pgtest.Options{
+			Version: version, Superuser: config.AgentRole, Settings: []string{"autovacuum=off"},
+		})
+		pg.SQL("create table person as select 'REAL-VALUE' email")
+		p := replayer{Postgres: Postgres{Bin: version.Bin}, workspace: workspace{report: func(datacopy.Progress) {}}}
+
+		const update = "update person set email = 'x';\n"
+		for script, fails := range map[string]bool{
+			"begin;" + update + `\connect template1`:                       true,
+			"\\set ON_ERROR_STOP off\nupdate person set misspelled = 'x';": true,
+			"begin;" + update + "commit;\n" + `\connect template1`:         false,
+			"begin;" + update: false,
+			"do $$ begin perform 1/0; exception when others then end $$;" + update: false,
+		} {
+			err := p.runMask(t.Context(), &server{dir: pg.Dir}, maskOf(t, config.AgentRole, script))
+			if (err != nil) != fails || (fails && !strings.Contains(err.Error(), "was rolled back")) {
+				t.Errorf("%q: %v", script, err)
+			}
+		}
 	})
 }
