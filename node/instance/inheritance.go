@@ -14,7 +14,7 @@ import (
 	"github.com/pgctl/pgctl/postgres/detach"
 )
 
-// adoptTimeout bounds the part of detachFromSource without which a primary may open.
+// adoptTimeout bounds each preparation of inherited data without which a primary may open.
 const adoptTimeout = 5 * time.Second
 
 // detachMark returns the name of the replication origin that a promoted standby cluster has once it is detached.
@@ -105,6 +105,36 @@ func (s *primarySteps) adopt(ctx context.Context, c *model.Cluster) error {
 	}
 	err = promoted.Adopt(ctx, conn)
 	return errors.Join(err, conn.Close(ctx))
+}
+
+// replaceInheritedPasswords applies the roles of the spec before restored or copied data first admits clients. The data
+// has the passwords of its source or of an earlier time, or none after a mask. After a failure the primary opens all
+// the same, and the roleReconciler retries.
+func (s *primarySteps) replaceInheritedPasswords(ctx context.Context, task *node.Task) {
+	isFirstPrimary := len(task.View.Leadership.History) <= 1 && task.View.Postgres.Primary // so no failover waits
+	if task.Cluster.Status.Data.Origin == nil || !isFirstPrimary || s.state.snapshot().runtime.OpenedPrimary {
+		return
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, adoptTimeout)
+	defer cancel()
+	r := roleReconciler{env: s.env, secrets: s.secrets, changeIndex: s.changeIndex, alter: s.alterWhileClosed}
+	if err := r.applyRoles(ctx, &task.Cluster); err != nil {
+		s.log.Warn("failed to set the passwords before opening; will retry", "error", err)
+	}
+}
+
+// alterWhileClosed implements roles.AlterFunc.
+func (s *primarySteps) alterWhileClosed(
+	ctx context.Context, database string, change func(*pgx.Conn) ([]string, error),
+) ([]string, error) {
+	conn, err := s.connectWhileClosed(ctx, database)
+	if err != nil {
+		return nil, err
+	}
+
+	changes, err := change(conn)
+	return changes, errors.Join(err, conn.Close(ctx))
 }
 
 // connectWhileClosed implements detach.Promoted.Connect. No standby can acknowledge a commit yet.

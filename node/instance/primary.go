@@ -21,6 +21,8 @@ type primarySteps struct {
 	archiver     *archiver
 	access       *accessKeeper
 	consumers    *consumerGuard
+	secrets      *secretWriter
+	changeIndex  func(cluster string) uint64
 	confirmEpoch func(ctx context.Context, cluster string, incarnation model.Incarnation, epoch model.Epoch) error
 }
 
@@ -96,6 +98,7 @@ func (s *primarySteps) open(ctx context.Context, task node.Task) error {
 	if err := s.detachFromSource(ctx, &task); err != nil {
 		return err
 	}
+	s.replaceInheritedPasswords(ctx, &task)
 
 	if task.VerifyEpoch {
 		if err := s.confirmEpoch(ctx, s.self.Cluster, s.self.Incarnation, task.Epoch); err != nil {

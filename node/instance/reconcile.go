@@ -79,7 +79,9 @@ func orderedReconcilers(deps Deps, c *components) Reconciler {
 			ReconcilerFunc(requireOpen), // skips the rest while the primary is closed
 			c.archiver,
 			ReconcilerFunc(c.slots.advanceOnPrimary),
-			&roleReconciler{env: e, pass: pass, state: state, secrets: secrets, errs: errs, changeIndex: deps.Changed},
+			&roleReconciler{
+				env: e, pass: pass, state: state, secrets: secrets, errs: errs, changeIndex: deps.Changed, alter: e.pg.Alter,
+			},
 			ReconcilerFunc(pass.markApplied),
 		),
 	}

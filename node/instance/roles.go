@@ -27,6 +27,7 @@ type roleReconciler struct {
 	secrets     *secretWriter
 	errs        *errorReporter
 	changeIndex func(cluster string) uint64
+	alter       roles.AlterFunc
 
 	passwords    map[string]string
 	fetchedIndex uint64        // changeIndex of the server that sent passwords
@@ -61,6 +62,21 @@ func (r *roleReconciler) Reconcile(ctx context.Context, task node.Task) error {
 	if hasPasswords {
 		r.pass.update(func(s *settingsStatus) { s.passwords = r.fetchedIndex })
 	}
+	return err
+}
+
+// applyRoles applies the roles and passwords of c, and leaves its databases to Reconcile.
+func (r *roleReconciler) applyRoles(ctx context.Context, c *model.Cluster) error {
+	if err := r.fetchPasswords(ctx); err != nil {
+		return err
+	}
+	if r.isAtOdds(c) {
+		return errors.New("the passwords and the spec are of different revisions")
+	}
+
+	spec := r.desired(c)
+	spec.SkipDatabases = true
+	_, err := r.apply(ctx, spec, false)
 	return err
 }
 
@@ -200,7 +216,7 @@ func declared(c *model.Cluster) roles.Spec {
 
 // apply applies spec and records each change as an event. reverting means that spec has been applied before.
 func (r *roleReconciler) apply(ctx context.Context, spec roles.Spec, reverting bool) (changed bool, err error) {
-	changes, err := roles.Reconcile(ctx, r.pg.Alter, spec)
+	changes, err := roles.Reconcile(ctx, r.alter, spec)
 	for _, change := range changes {
 		if reverting {
 			r.eventf(model.SeverityWarning, model.EventSpecRestored, "reverted a change made with SQL: %s", change)

@@ -293,6 +293,8 @@ func (c *components) connect(deps Deps) {
 			access:       c.access,
 			confirmEpoch: deps.ConfirmEpoch,
 			consumers:    consumers,
+			secrets:      c.secrets,
+			changeIndex:  deps.Changed,
 		},
 	}
 }

@@ -93,7 +93,7 @@ func CheckFlags(name string, flags []string) error {
 	return err
 }
 
-// An AlterFunc calls change with a superuser's session in a database of an open primary; see control.Handle.Alter.
+// An AlterFunc calls change with a superuser's session in a database of a primary; see control.Handle.Alter.
 type AlterFunc func(ctx context.Context, database string, change func(*pgx.Conn) ([]string, error)) ([]string, error)
 
 // Reconcile is [Apply] followed by [Prepare] for each of s.Contents, and has their results. It also drops the groups
