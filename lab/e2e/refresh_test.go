@@ -1,10 +1,17 @@
 package e2e
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/model"
@@ -13,6 +20,28 @@ import (
 // stagingOf returns the manifest of a copy of source. more has further fields of spec.clone.
 func stagingOf(source, mask, more string) string {
 	return manifest(source+"-stg", 1, fmt.Sprintf("clone: {cluster: %s, mask: %q, %s}", source, mask, more))
+}
+
+// watchPassword logs in again and again until stop is called, and fails the test if the password is ever refused.
+func watchPassword(t *testing.T, dsn string) (stop func()) {
+	ctx, cancel := context.WithCancel(t.Context())
+	var running sync.WaitGroup
+	running.Go(func() {
+		for ; ctx.Err() == nil; time.Sleep(20 * time.Millisecond) {
+			_, err := queryText(t, dsn, "1")
+			if refusal, ok := errors.AsType[*pgconn.PgError](err); ok && refusal.Code == "28P01" {
+				t.Errorf("the password was refused: %v", err)
+				return
+			}
+		}
+	})
+
+	stop = func() {
+		cancel()
+		running.Wait()
+	}
+	t.Cleanup(stop)
+	return stop
 }
 
 func TestRefresh(t *testing.T) {
@@ -30,6 +59,7 @@ func TestRefresh(t *testing.T) {
 	const names = "select string_agg(name, ' ') from people"
 
 	refresh := []string{"cluster", "refresh", name, "--confirm", name}
+	stopLogins := watchPassword(t, staging)
 	for _, want := range []string{"masked masked", "masked masked masked"} {
 		execAt(t, production, "insert into people values ('real')")
 		mustRun(t, refresh...)
@@ -37,6 +67,7 @@ func TestRefresh(t *testing.T) {
 			t.Fatalf("with its old address and password, the copy has %q (%v), want %q", got, err, want)
 		}
 	}
+	stopLogins()
 	hashes := "select count(*) from pg_authid where rolname = 'legacy' and rolpassword is null"
 	wantOutput(t, mustRun(t, "psql", name, "-U", "postgres", "--", "-Atc", hashes), "1")
 	eventually(t, "one replaced copy remains, and no draft", func() (bool, string) {
@@ -81,4 +112,35 @@ func TestScheduledRefresh(t *testing.T) {
 	})
 	waitForResult(t, dsn(t, name), "select string_agg(name, ' ') from people", "masked masked")
 	waitHealthy(t, name, 1)
+}
+
+// The host of the temporary cluster is lost while the mask runs, and stays away.
+func TestRefreshOutlivesItsTemporaryCluster(t *testing.T) {
+	rareCase(t, "backup")
+
+	const source, name = "wards", "wards-stg"
+	const names = "select string_agg(name, ' ') from people"
+	apply(t, manifest(source, 1))
+	execAt(t, dsn(t, source), "create table people as select 'real' name")
+	apply(t, stagingOf(source, "update people set name = 'masked'; select pg_sleep(3);", ""))
+	execAt(t, dsn(t, source), "insert into people values ('real')")
+
+	started := getJSON[api.ChangeResult](t, "cluster", "refresh", name, "--confirm", name, "--wait=false")
+	operation := func() model.Operation {
+		all := getJSON[[]model.Operation](t, "operation", "list", name)
+		return all[slices.IndexFunc(all, func(op model.Operation) bool { return op.ID == started.Operation })]
+	}
+	eventually(t, "the mask runs", func() (bool, string) {
+		return strings.Contains(operation().Step, "running the mask"), operation().Step
+	})
+	lost := readDetail(t, operation().Target).Instances[0].Host
+	for _, cluster := range []string{source, name} {
+		if _, host := primaryOf(t, cluster); host == lost {
+			t.Fatalf("the temporary cluster shares %s with %s, although a host is empty", host, cluster)
+		}
+	}
+	killHost(t, lost)
+
+	mustRun(t, "operation", "wait", fmt.Sprint(started.Operation))
+	waitForResult(t, dsn(t, name), names, "masked masked")
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/pgctl/pgctl/manifest"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/features/backups"
+	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/node/operations"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/node/service"
@@ -26,8 +27,9 @@ const (
 )
 
 type refresher struct {
-	store   fsm.Store
-	handler http.Handler
+	store      fsm.Store
+	handler    http.Handler
+	hostStatus func() map[string]ha.HostStatus
 }
 
 // controller has a key for each refresh in progress.
@@ -61,6 +63,8 @@ func (r refresher) advance(ctx context.Context, state *fsm.State, op model.Opera
 	switch restore, hasBegun := restoreOf(state, op); {
 	case c.Deleted != nil:
 		return r.end(ctx, state, op.Cancel("the cluster was deleted"))
+	case hasDraft && needsDraft(state, &c, op) && r.isLost(state, draft.Name):
+		return r.startOver(ctx, state, op, &c)
 	case hasBegun && restore.Active():
 		return r.follow(ctx, op, restore, "replacing the data")
 	case hasBegun:
@@ -84,10 +88,46 @@ func (r refresher) advance(ctx context.Context, state *fsm.State, op model.Opera
 	return r.failUnlessPassing(ctx, state, op, err)
 }
 
-// restoreOf returns the restore in place that has begun during a refresh. A person may have requested another.
+// restoreOf returns the restore in place that has begun since the draft of a refresh was created. A person may have
+// requested another.
 func restoreOf(state *fsm.State, refresh model.Operation) (restore model.Operation, hasBegun bool) {
 	restore = state.LastOperation(refresh.Cluster, model.OpRestore)
-	return restore, restore.Index > refresh.Index
+	masking := state.LastOperation(refresh.Target, model.OpClone)
+	return restore, masking.ID != 0 && restore.Index > masking.Index
+}
+
+// needsDraft reports whether the draft is still being made, or being copied while c serves.
+func needsDraft(state *fsm.State, c *model.Cluster, refresh model.Operation) bool {
+	if _, hasBegun := restoreOf(state, refresh); !hasBegun {
+		return true
+	}
+	pending := c.Status.Restore
+	return pending != nil && !pending.Stopping && pending.Origin != nil && pending.Origin.Clone.Cluster == refresh.Target
+}
+
+// isLost reports whether a host of a draft is lost. A draft has no standby that could take over.
+func (r refresher) isLost(state *fsm.State, draft string) bool {
+	hosts := r.hostStatus()
+	for i := range state.Instances(draft) {
+		if hosts[i.Host].Lost() {
+			return true
+		}
+	}
+	return false
+}
+
+// startOver gives up the draft of a refresh and any copy of it, and names the next draft.
+func (r refresher) startOver(ctx context.Context, state *fsm.State, op model.Operation, c *model.Cluster) error {
+	const reason = "the host of the temporary cluster is down"
+	commands := deleteDraft(state, op)
+	if restore, hasBegun := restoreOf(state, op); hasBegun {
+		commands = append(commands,
+			fsm.UpdateOperation{Operation: restore.Cancel(reason)}, fsm.SetRestore{Cluster: c.Name, Expect: c.Revision})
+	}
+
+	op.Target = newOperation(c).Target
+	op.Wait = nil
+	return operations.Update(ctx, r.store, op.Run("%s; starting again on another", reason), commands...)
 }
 
 func (r refresher) follow(ctx context.Context, op, part model.Operation, step string) error {

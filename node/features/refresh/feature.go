@@ -19,7 +19,7 @@ import (
 
 // New returns the feature. handler serves the REST API, through which it creates drafts.
 func New(env feature.Env, handler http.Handler) feature.Feature {
-	r := refresher{store: env.Store, handler: handler}
+	r := refresher{store: env.Store, handler: handler, hostStatus: env.HostStatus}
 	return feature.Feature{
 		Routes: []server.Route{{
 			Method: "POST", Path: "/clusters/{name}/refresh", Role: model.Operator, Scope: server.ScopeCluster,
