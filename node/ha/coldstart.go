@@ -26,7 +26,7 @@ func startComparison(v View, primary *Member) Decision {
 	next.ColdStart = model.ColdComparing
 	next.DetectionTime = unaccounted(&v, 0)
 	return commit(v, next, model.SeverityInfo, model.EventComparisonStarted, primary.Incarnation,
-		"the host or daemon of %s has restarted, and PostgreSQL is not running", primary.Instance)
+		"%s is stopped, and its WAL is compared with the other copies before it starts", primary.Instance)
 }
 
 // decideComparison lets the stopped primary resume on its timeline, or turns the comparison into an election.
@@ -105,7 +105,7 @@ func awaitedMember(v *View) string {
 }
 
 func describeAwaited(m *Member) string {
-	return fmt.Sprintf("hosts have restarted; waiting for the WAL position of %s: %s", m.Instance, m.status())
+	return fmt.Sprintf("comparing the copies; waiting for the WAL position of %s: %s", m.Instance, m.status())
 }
 
 // mayYetAnswer reports whether m is making progress, or has been silent only briefly. A former primary that still runs
@@ -258,7 +258,7 @@ func askedArchive(v *View) (best model.ArchivedWAL) {
 // awaitedArchive describes the wait for the answer of the repositories, or returns "".
 func awaitedArchive(v *View) string {
 	if askedArchive(v).Answer == model.ArchivePending {
-		return "all instances have restarted; asking the repository whether it has later WAL"
+		return "no instance has kept running; asking the repository whether it has later WAL"
 	}
 	return ""
 }

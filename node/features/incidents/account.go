@@ -53,7 +53,7 @@ func (f *facts) incidents(limit int) []api.Incident {
 	}
 
 	all = append(all, f.emptyings(all)...)
-	all = append(all, f.changes()...)
+	all = slices.Concat(all, f.changes(), f.failedRestores())
 	slices.SortStableFunc(all, func(a, b api.Incident) int { return a.Began.Compare(b.Began) })
 	return all[max(0, len(all)-limit):]
 }
@@ -203,6 +203,7 @@ func (a *account) wait() (time.Duration, string) {
 	}
 
 	span := a.to.Sub(a.from)
+	stops := a.evidence.of(model.EventRestoreReplaced, model.EventUpgradeStarted)
 	switch {
 	case a.ongoing && len(a.evidence) == 0:
 		return 0, "are waiting; the beginning is not recorded"
@@ -216,6 +217,8 @@ func (a *account) wait() (time.Duration, string) {
 		return metered, "waited about " + formatWait(metered)
 	case promoting > 0:
 		return promoting, "waited about " + formatWait(promoting)
+	case len(stops) > 0 && a.to.After(stops[0].At): // the shutdown comes before the event
+		return a.to.Sub(stops[0].At), "waited at least " + formatWait(a.to.Sub(stops[0].At))
 	}
 	return 0, "wait not measured; only outages of 2s or more are timed"
 }

@@ -56,23 +56,27 @@ func (a *account) plannedStop() (plannedStop, bool) {
 	request := requests.last()
 	during := a.events.between(request.At, a.to.Add(reportDelay))
 	restored := during.of(model.EventBackupRestored).last()
+	kept := replaced.Message
+	if a.events.of(model.EventRestoreReplaced).last().At.After(replaced.At) { // --revert no longer leads to that data
+		kept = ""
+	}
 	stop := plannedStop{
 		title: "restore in place", by: a.callerAt(request.Index), cause: request.Message,
-		loss: api.DataLossPossible, actions: []string{restored.Message, replaced.Message},
+		loss: api.DataLossPossible, actions: []string{restored.Message, kept},
 	}
-	for _, op := range a.operations {
-		if op.Kind == model.OpRefresh && op.Target == request.Details.BackupOf {
-			stop.title = "refresh"
-			stop.by = a.callerAt(op.Index)
-			stop.lossReason = "the data of the source has replaced all that was written to the copy"
-			return stop, true
-		}
-	}
+
+	refresh, isRefresh := a.refreshOf(request)
 	switch isRestore := request.Details.BackupOf != ""; {
+	case isRefresh: // its events name the temporary cluster
+		stop.title = "refresh"
+		stop.by = a.callerAt(refresh.Index)
+		stop.cause = fmt.Sprint("operation ", refresh.ID)
+		stop.actions = []string{refresh.Result, kept}
+		stop.lossReason = "the data of the source has replaced all that was written to the copy"
 	case !isRestore && !during.has(model.EventBackupRestored):
 		stop.title = "return to the data from before a restore or upgrade"
-		stop.lossReason = "the commits since then have left the live database; " + replaced.Message
-		stop.actions = []string{"exchanged the data directories"}
+		stop.lossReason = "the commits since then have left the live database"
+		stop.actions = []string{"exchanged the data directories", kept}
 	case isRestore && request.Details.Reached == "" && !during.has(model.EventRestoreIncomplete):
 		stop.loss = api.DataLossNone
 		stop.lossReason = "the restore had no target, and has replayed all WAL"
@@ -82,6 +86,29 @@ func (a *account) plannedStop() (plannedStop, bool) {
 	}
 	stop.actions = slices.DeleteFunc(stop.actions, func(text string) bool { return text == "" })
 	return stop, true
+}
+
+// refreshOf returns the refresh that has requested a restore.
+func (f *facts) refreshOf(request model.Event) (model.Operation, bool) {
+	for _, op := range f.operations {
+		if op.Kind == model.OpRefresh && op.Target == request.Details.BackupOf {
+			return op, true
+		}
+	}
+	return model.Operation{}, false
+}
+
+// failedRestores returns an entry for each restore in place that was given up before it replaced the data.
+func (f *facts) failedRestores() (all []api.Incident) {
+	for _, failure := range f.events.of(model.EventRestoreCanceled) {
+		request := f.events.between(time.Time{}, failure.At).of(model.EventRestoreRequested).last()
+		all = append(all, api.Incident{
+			Kind: api.IncidentOperation, Title: "failed restore in place", Began: failure.At.Round(time.Millisecond),
+			RequestedBy: f.callerAt(request.Index), Cause: request.Message, Wait: "wait not measured",
+			Loss: api.DataLossNone, LossReason: "the data was not replaced", Actions: []string{failure.Message},
+		})
+	}
+	return all
 }
 
 func (a *account) upgrade(started model.Event) plannedStop {

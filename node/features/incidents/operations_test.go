@@ -3,6 +3,7 @@ package incidents
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -53,7 +54,11 @@ func TestOperationsAreTold(t *testing.T) {
 		},
 		"without a target": {[]step{repair, restored, replaced, opened}, `restore in place/ada/requested/none: .*`},
 		"undone": {
-			[]step{request.by("bo"), replaced, compared, resumed}, `return to .*/bo/requested/possible: .*kept`,
+			[]step{request.by("bo"), replaced, compared, resumed}, `return to .*/bo/requested/possible: .*`,
+		},
+		"failed": {
+			[]step{restore, warning(20, model.EventRestoreCanceled, "", "no room")},
+			`failed restore in place/ada/requested/none: .*`,
 		},
 		"canceled":        {[]step{restore}, ``},
 		"request is gone": {[]step{replaced, compared, resumed}, `replacement of the data//.*/unknown: .*`},
@@ -88,5 +93,26 @@ func TestOperationsAreTold(t *testing.T) {
 		if got := strings.Join(lines, "\n"); !regexp.MustCompile("^" + c.want + "$").MatchString(got) {
 			t.Errorf("%s: got\n%s\nwant\n%s", name, got, c.want)
 		}
+	}
+}
+
+func TestRefreshesNameTheirSourceAndTheirStop(t *testing.T) {
+	f := steadyFacts()
+	for n, draft := range []string{"stg-refresh-a", "stg-refresh-b"} {
+		at := 100 * (n + 1)
+		warning(at, model.EventRestoreRequested, "", "a copy of "+draft).with(model.EventDetails{BackupOf: draft})(&f)
+		warning(at+10, model.EventRestoreReplaced, "", "kept for --revert")(&f)
+		warning(at+16, model.EventClusterCreated, "shop-0", "")(&f)
+		f.operations = append(f.operations,
+			model.Operation{ID: model.OperationID(n + 1), Kind: model.OpRefresh, Target: draft, Result: "data of shop"})
+	}
+
+	var got []string
+	for _, i := range f.incidents(defaultLimit) {
+		got = append(got, fmt.Sprintf("%s/%s/%d/%s", i.Title, i.Cause, i.WaitMs, strings.Join(i.Actions, "; ")))
+	}
+	want := []string{"refresh/operation 1/6000/data of shop", "refresh/operation 2/6000/data of shop; kept for --revert"}
+	if !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }
