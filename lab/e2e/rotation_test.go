@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"fmt"
 	"net/url"
 	"strings"
 	"testing"
@@ -55,6 +56,13 @@ func TestRotationWithoutDowntime(t *testing.T) {
 	first := rotate()
 	second := credentialsOf(t, old, first, operator...)
 	wantLogins("after the first step", map[string]bool{old: true, second: true})
+	if warnings := getJSON[api.DSN](t, "dsn", name).Warnings; !strings.Contains(fmt.Sprint(warnings), first.Login) {
+		t.Errorf("the string of the role does not mention its new login: %q", warnings)
+	}
+	if d := getJSON[api.DSN](t, "dsn", name, "--user", first.Login); d.User != first.Login || !d.ChannelBinding ||
+		d.Database != "app" || len(d.Warnings) > 0 {
+		t.Errorf("the string of the new login is %+v", d)
+	}
 	if again := rotate(); again.Changed || again.Login != first.Login {
 		t.Errorf("a repetition gives %+v", again)
 	}

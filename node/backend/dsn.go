@@ -1,12 +1,14 @@
 package backend
 
 import (
+	"cmp"
 	"net/http"
 	"slices"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/api/dsn"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/pamoauth"
 	"github.com/pgctl/pgctl/raftstore/fsm"
@@ -26,6 +28,8 @@ func (h *handlers) getDSN(w http.ResponseWriter, r *http.Request) error {
 			WithHint("run pgctl cluster undelete %s", c.Name)
 	}
 
+	user := request.User
+	request.User, _ = resolveUser(view.State, c.Name, user) // a login has the databases and rules of its role
 	doubts := dsn.Doubts(request.Target, &c.Spec)
 	request.Target, err = dsn.Resolve(request.Target, &c.Spec)
 	if err != nil {
@@ -36,6 +40,13 @@ func (h *handlers) getDSN(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	addresses.SCRAM = loginOf(view.State, c, request.Target).UsesSCRAM()
+
+	newest := secrets.CurrentLogin(view.State, c, request.User)
+	request.User = cmp.Or(user, request.User)
+	if newest != "" && newest != request.User {
+		doubts = append(doubts, "a rotation has added the login "+newest+"; the role's secret has its password, "+
+			"and not that of "+request.User)
+	}
 	out, err := dsn.Build(addresses, request)
 	if err != nil {
 		return err
