@@ -117,7 +117,7 @@ var (
 	EventSlotRecreated = declareEvent("slot.recreated",
 		"A declared physical slot was lost, and an apply has created it again.")
 	EventStandbyImpaired = declareEvent("standby.impaired",
-		"A standby delays commits, and is avoided as a synchronous standby.")
+		"A standby has become a less preferred failover candidate.")
 	EventStandbyRemoved = declareEvent("standby.removed",
 		"A standby is no longer synchronous.")
 )

@@ -15,6 +15,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	apilogin "github.com/pgctl/pgctl/api/login"
+	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/provision/contexts"
 	"github.com/pgctl/pgctl/provision/fleet"
 )
@@ -81,6 +82,9 @@ func login(ctx context.Context, s *session, _ []string) error {
 	}
 
 	result, err := contexts.Login(ctx, options)
+	if err != nil && ctx.Err() != nil {
+		return model.Errorf(model.CodeRefused, "the login was interrupted, and nothing was saved")
+	}
 	if err != nil {
 		return err
 	}

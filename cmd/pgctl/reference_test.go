@@ -199,7 +199,7 @@ func writeEvents(p *page) {
 
 func writeSettings(p *page) {
 	p.printf("# Settings\n\nThese apply to the whole installation; " +
-		"see [how to change them](../guides/secrets.md#change-settings). Those of one daemon are in\n" +
+		"see [how to change them](../guides/settings.md). Those of one daemon are in\n" +
 		"[pgctl.toml](../../packaging/pgctl.toml).\n")
 	p.table("Setting", "Default", "Meaning")
 	all := settings.NewRegistry(features.Declared().Settings...)

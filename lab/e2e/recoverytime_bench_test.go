@@ -71,6 +71,7 @@ func measureDay(b *testing.B, kind dataKind, megabytes int) {
 		len(all)-1, stored>>20, extrasCPU(), all[len(all)-1].Start, lsn)
 
 	predicted := readStatus(b, "bench").RestoreTime.Seconds
+	fmt.Printf("predicted: %.0f s\n", predicted)
 	own := r.timeClone(lsn, "")
 	peer := r.peer.timeRestore(lsn)
 	ownWithAllWAL, peerWithAllWAL := own, peer
@@ -271,9 +272,9 @@ func (r *race) run(args ...string) {
 
 func (r *race) create(name string, instances int, fields ...string) {
 	text := strings.Replace(manifest(name, instances, fields...), `"15"`, `"15", parameters: {`+raceParameters+`}`, 1)
-	if out, err := runCLI(text, "apply", "-f", "-", "--yes", "--timeout", "10m"); err != nil {
-		r.b.Fatalf("apply: %v\n%s", err, out)
-	}
+	apply := testbed.command("apply", "-f", "-", "--yes", "--timeout", "10m") // runCLI would end a slow recovery
+	apply.Stdin = strings.NewReader(text)
+	benchRun(r.b, apply)
 }
 
 func (r *race) apply(instances int) {

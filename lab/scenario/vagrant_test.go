@@ -276,9 +276,9 @@ func (m machines) checkSELinux() {
 
 	for _, name := range machineNames {
 		// grep fails if there is no denial, which is the good case. Any that it finds spoils the comparison.
-		const script = `getenforce; ps -C pgctl,postgres -o label= | sort -u
+		const script = `cat /sys/fs/selinux/enforce; echo; ps -C pgctl,postgres -o label= | sort -u
 			journalctl -b -o cat | grep 'avc: *denied' | grep -E 'pgctl|postgres' || true`
-		if found := m.shell(name, script); found != "Enforcing\n"+selinux.Context+"\n" {
+		if found := m.shell(name, script); found != "1\n"+selinux.Context+"\n" {
 			m.Errorf("the mode, the contexts and the denials of %s are:\n%s", name, found)
 		}
 	}

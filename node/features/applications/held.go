@@ -36,7 +36,7 @@ func checkHeld(h *health.Check) {
 		report(codePasswordsHeld, "the stored password is not in effect for: "+live.HeldPasswords,
 			"may have a password from before a rotation",
 			"make a new one with pgctl role rotate "+h.Cluster.Name+" ROLE, or store the one in use; "+
-				"see pgctl explain guides/secrets")
+				"see pgctl explain guides/passwords")
 	}
 	if live.HeldRights != "" {
 		report(codeRightsHeld, "declared rights are not in effect for: "+live.HeldRights,

@@ -2,7 +2,7 @@
 //
 // The console is the files in static, which are embedded as they are. It uses only the public REST API, and
 // authenticates with an Authorization header instead of a cookie, so that no other site can act in its name.
-// docs/guides/console.md describes how to add a page.
+// docs/CONTRIBUTING.md describes how to add a page.
 package ui
 
 import (
