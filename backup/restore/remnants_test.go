@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -63,10 +64,11 @@ func TestMaskLeavesNoRealRowsInFiles(t *testing.T) {
 
 		// The crash leaves the file of a table that was never committed, and no statistics, like a restore.
 		s := &server{dir: pg.Dir}
-		_ = must(must(s.session(t.Context(), "postgres")).Exec(t.Context(),
-			"begin; create table public.orphan as select 'REAL-VALUE' email"))
+		writer := must(s.session(t.Context(), "postgres"))
+		_ = must(writer.Exec(t.Context(), "begin; create table public.orphan as select 'REAL-VALUE' email"))
 		pg.SQL("checkpoint")
 		pg.Kill()
+		runtime.KeepAlive(writer) // the garbage collector would close its socket, and so drop the table
 		pg.Start()
 		const unusedFile = "select pg_relation_filenode('unused')"
 		before := pg.SQL(unusedFile)
@@ -82,7 +84,7 @@ func TestMaskLeavesNoRealRowsInFiles(t *testing.T) {
 		}
 		pg.Stop()
 		if len(filesWith(t, pg.Data, "REAL-VALUE")) == 0 {
-			t.Error("the search does not even find the WAL")
+			t.Error("the search does not even find the WAL or the orphaned table")
 		}
 
 		check(t, p.removeRemnants(t.Context(), inUse))
