@@ -254,6 +254,27 @@ func TestKillAndStopTerminateInstances(t *testing.T) {
 	}
 }
 
+// A restore runs no program of PostgreSQL while it extracts files.
+func TestKillEndsJobs(t *testing.T) {
+	t.Parallel()
+	host := testPlayground(t, 3).Hosts()[0]
+	dir := filepath.Join(host.dataDir(), "instances/shop-1/data.new")
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		t.Fatal(err)
+	}
+	pid, started, err := process.Local{}.Start(t.Context(), "/bin/sleep", []string{"1000"}, []string{process.JobMarker},
+		dir, dir+".log", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	job := Process{PID: pid, Started: started}
+	t.Cleanup(func() { _ = job.signal(syscall.SIGKILL) })
+
+	if err := host.Kill(t.Context()); err != nil || job.alive() {
+		t.Errorf("the job is alive: %t (%v)", job.alive(), err)
+	}
+}
+
 func TestPortInUseErrorNamesProcess(t *testing.T) {
 	t.Parallel()
 	tcp, err := net.Listen("tcp", "127.0.0.1:0")

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -133,7 +134,7 @@ func poll(ctx context.Context, ok func() bool) bool {
 	return true
 }
 
-// workDirs returns the working directories below dir of running PostgreSQL binaries, that is, the data
+// workDirs returns the working directories below dir of running PostgreSQL binaries and jobs, that is, the data
 // directories in use.
 func workDirs(dir string) (map[string]bool, error) {
 	resolved, err := filepath.EvalSymlinks(dir)
@@ -158,16 +159,22 @@ func workDirs(dir string) (map[string]bool, error) {
 
 		binary := strings.TrimSuffix(filepath.Base(exe), " (deleted)")
 		cwd = strings.TrimSuffix(cwd, " (deleted)")
-		if strings.HasPrefix(cwd, resolved+"/") && slices.Contains(postgresBinaries, binary) {
+		if strings.HasPrefix(cwd, resolved+"/") && (slices.Contains(postgresBinaries, binary) || isJob(proc)) {
 			found[cwd] = true
 		}
 	}
 	return found, nil
 }
 
+// isJob takes the directory of a process in /proc.
+func isJob(proc string) bool {
+	pid, err := strconv.Atoi(filepath.Base(proc))
+	return err == nil && slices.Contains(process.Local{}.Environment(pid), process.JobMarker)
+}
+
 var postgresBinaries = []string{"postgres", "initdb", "pg_basebackup", "pg_rewind", "pg_upgrade"}
 
-// Kill simulates a host failure by sending SIGKILL to the daemon, the guard and all PostgreSQL processes. It fails if a
+// Kill simulates a host failure by sending SIGKILL to the daemon, the guard, all jobs and PostgreSQL. It fails if a
 // process cannot be signaled or does not exit in time, and may be repeated.
 func (h Host) Kill(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, killTimeout)
