@@ -21,7 +21,7 @@ import (
 // TestConsoleOnRealHosts checks in Chromium what the playground lacks: virtual IPs, and partitions.
 func TestConsoleOnRealHosts(t *testing.T) {
 	requireFullLab(t)
-	lab, binary := startLab(t, hosts.Config{Name: labName("pgctl-console"), Sites: []int{3}, Bare: true})
+	lab, binary := startLab(t, hosts.Config{Name: labName("pgctl-ui"), Sites: []int{3}, Bare: true})
 	createAdmin(t, lab)
 	w := newWorkstation(t, containerTestbed{lab}, binary)
 	w.listHosts(1, 2, 3) // for their SSH keys
