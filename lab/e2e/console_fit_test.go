@@ -2,6 +2,8 @@ package e2e
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
@@ -89,7 +91,18 @@ func (c console) addDatabase(cluster, database string) {
 	c.activate("label.toggle", "Through the pooler")
 	c.press("main", "Include the password")
 	c.Await(`/_app:\w/.test($(".code pre").innerText) && !/keepalives|target_session/.test($(".code pre").innerText)`)
-	commit(c.t, c.text(`$(".code pre").innerText`), "select 1")
+	commit(c.t, c.withDownloadedCA(c.text(`$(".code pre").innerText`)), "select 1")
+}
+
+// withDownloadedCA saves the CA certificate that the page offers, and returns dsn with the path of that file.
+func (c console) withDownloadedCA(dsn string) string {
+	name := c.text(`$("a[download$='.pem']").download`)
+	certificate := c.text(`decodeURIComponent($("a[download$='.pem']").href.split(",")[1])`)
+	path := filepath.Join(c.t.TempDir(), name)
+	if err := os.WriteFile(path, []byte(certificate), 0o600); err != nil {
+		c.t.Fatal(err)
+	}
+	return strings.Replace(dsn, "sslrootcert="+name, "sslrootcert="+path, 1)
 }
 
 // checkDialogsFit clicks each element of a list, and closes the dialog that it opens.

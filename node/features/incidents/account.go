@@ -53,7 +53,8 @@ func (f *facts) incidents(limit int) []api.Incident {
 	}
 
 	all = append(all, f.emptyings(all)...)
-	all = slices.Concat(all, f.changes(), f.failedRestores())
+	all = append(all, f.changes()...)
+	all = append(all, f.failedRestores()...)
 	slices.SortStableFunc(all, func(a, b api.Incident) int { return a.Began.Compare(b.Began) })
 	return all[max(0, len(all)-limit):]
 }

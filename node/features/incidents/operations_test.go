@@ -116,3 +116,11 @@ func TestRefreshesNameTheirSourceAndTheirStop(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+// The console cannot read the JSON value null as a history.
+func TestEmptyHistoryIsAList(t *testing.T) {
+	f := steadyFacts()
+	if all := f.incidents(defaultLimit); all == nil || len(all) > 0 {
+		t.Errorf("got %#v", all)
+	}
+}
