@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/pgctl/pgctl/internal/durable"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/postgres/pgdata"
 	"github.com/pgctl/pgctl/system/process"
@@ -46,11 +47,15 @@ func (h *Handle) WriteRepositoryFile(name model.RepositoryName, access []byte) e
 	return h.writeAccess(h.RepositoryFile(name), access)
 }
 
+// writeAccess is like provide, but safe for concurrent use: the jobs of an instance each write the file that they need.
 func (h *Handle) writeAccess(file string, access []byte) error {
 	if access == nil {
 		return remove(userfs.Own, file)
 	}
-	return h.provide(file, access)
+	if h.hasContents(file, access) {
+		return nil
+	}
+	return durable.Options{Owner: &durable.Owner{UID: h.uid, GID: h.gid}}.WriteFile(file, access)
 }
 
 // RemoveRepositoryFiles removes both RepositoryFile, which only an incarnation in use needs. A missing file is no
