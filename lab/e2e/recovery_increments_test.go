@@ -93,7 +93,8 @@ func (r *recoveryRound) runChecksums(action string) {
 	r.stop()
 	for _, i := range readDetail(r.t, r.name).Instances {
 		program := binOf(r.t, r.version) + "/pg_checksums"
-		pgtest.Output(r.t, pgtest.Command(r.t, program, "--no-sync", action, dataDirOf(r.t, r.name, i.Name)))
+		// Without its sync, a later power loss would leave pages that lack checksums.
+		pgtest.Output(r.t, pgtest.Command(r.t, program, action, dataDirOf(r.t, r.name, i.Name)))
 	}
 	r.start()
 }

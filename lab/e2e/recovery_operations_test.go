@@ -370,12 +370,14 @@ func (r *recoveryRound) upgradeAndRollBack() {
 	r.version = 15
 	r.upgraded = time.Now()
 	r.kind = model.OpRestore
+	r.rolledBack = true
 	r.replaceWith(func(h *oracle.History, took oracle.Period, facts []string) error {
 		defer h.Fork(took, facts)
 		return h.Check(upgrade, facts)
 	}, "upgrade", "rollback")
 	r.undoable = false
 	r.apply() // the manifest still has the new version
+	r.rolledBack = false
 }
 
 // upgradeOnlineAndBack writes to the new version. The ledger gets no fork, since the rollback must keep every commit.

@@ -154,6 +154,7 @@ type recoveryRound struct {
 	stopped, deleted    bool
 	online              bool // the method of upgrades is logical
 	expiring            bool // it keeps only fewBackups
+	rolledBack          bool // an upgrade, while the manifest still asks for it
 
 	databases, tablespaces []string  // that the current data has, and that may be dropped
 	damages                int       // files of instances that it has damaged
@@ -310,7 +311,9 @@ func (r *recoveryRound) calm() {
 	waitForHosts(r.t)
 	eventually(r.t, "nothing is stuck", func() (bool, string) {
 		for _, c := range getJSON[api.Statuses](r.t, "status").Clusters {
-			unsettled := slices.ContainsFunc(c.Problems, func(p api.Problem) bool { return p.Concern != api.ConcernOther })
+			unsettled := slices.ContainsFunc(c.Problems, func(p api.Problem) bool {
+				return p.Concern != api.ConcernOther && (!r.rolledBack || p.Code != "upgrade-failed")
+			})
 			busy := c.Operations != nil || c.Activity != nil
 			if strings.HasPrefix(c.Name, r.name) && (busy || (unsettled && c.Health != api.LevelStopped)) {
 				return false, toJSON(c)

@@ -367,7 +367,7 @@ func TestStandbyOfRepository(t *testing.T) {
 	purgeCluster(t, s.name)
 }
 
-// The way out, as in docs/guides/leaving.md: a plain PostgreSQL follows a pgctl cluster under a writer, and is promoted.
+// The way out, as in docs/guides/leaving.md: a plain PostgreSQL follows a busy pgctl cluster, and is promoted.
 func TestStandbyLeavesPgctl(t *testing.T) {
 	rareCase(t, "import")
 
