@@ -86,7 +86,11 @@ func checkOptionsAreRefused(t *testing.T) {
 	}
 }
 
+// patientLogin ends a URL for a program that does not retry. A busy machine can exceed the usual 2 s.
+const patientLogin = "&connect_timeout=60"
+
 func checkOwnerRestoresDump(t *testing.T, owner, analyst string) {
+	owner += patientLogin
 	dump := filepath.Join(t.TempDir(), "app.dump")
 	run := func(program string, args ...string) string {
 		t.Helper()

@@ -32,7 +32,7 @@ func TestLoadHistoryFindsDroppedIndex(t *testing.T) {
 	text := manifest(cluster, 2)
 	apply(t, text)
 	defer purgeCluster(t, cluster)
-	target := dsn(t, cluster)
+	target := dsn(t, cluster) + patientLogin
 	psql := func(sql string) {
 		if out, err := exec.Command("psql", target, "-c", sql).CombinedOutput(); err != nil {
 			t.Fatalf("%v\n%s", err, out)

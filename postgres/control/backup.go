@@ -55,7 +55,9 @@ func (h *Handle) writeAccess(file string, access []byte) error {
 	if h.hasContents(file, access) {
 		return nil
 	}
-	return durable.Options{Owner: &durable.Owner{UID: h.uid, GID: h.gid}}.WriteFile(file, access)
+
+	options := durable.Options{Owner: &durable.Owner{UID: h.uid, GID: h.gid}}
+	return options.WriteFile(file, access) //nolint:forbidigo // in Dir, where the OS user can create no link
 }
 
 // RemoveRepositoryFiles removes both RepositoryFile, which only an incarnation in use needs. A missing file is no
