@@ -78,7 +78,7 @@ func (r *Repository) renewHistory(name, walDir string) error {
 			return err
 		}
 	}
-	return r.encode(name, bytes.NewReader(text), r.replaceStored)
+	return r.Replace(name, bytes.NewReader(text))
 }
 
 // decodeAnyVersion is like decode. For a history that needs another key, it turns to the versions in rekeyedDir.

@@ -20,7 +20,8 @@
 //	rekeyed/00000002.history.HASH         a timeline history under an earlier key; see rekeyedDir
 //
 // Every file is compressed with zstd, inside an age file if the repository has a key, which also authenticates it
-// together with its path. No file is ever overwritten, except to give a timeline history the current key.
+// together with its path. No file is ever overwritten, except to give a timeline history the current key, and to
+// replace damaged WAL that is archived again.
 package repository
 
 import (
@@ -79,8 +80,6 @@ type Access struct {
 type objects interface {
 	archive.Store
 	Delete(names ...string) error
-	// Replace is like Put, but overwrites a file. Readers get either version whole.
-	Replace(name string, content io.Reader) error
 	// Sizes is like List, with the bytes that each file takes as it is stored.
 	Sizes(dir string) (map[string]int64, error)
 }
@@ -217,6 +216,11 @@ func (r *Repository) Put(name string, content io.Reader) error {
 		}
 		return err
 	})
+}
+
+// Replace implements archive.Store, on the same terms as Put.
+func (r *Repository) Replace(name string, content io.Reader) error {
+	return r.encode(name, content, r.replaceStored)
 }
 
 // encode passes the stored form of a file to store, which must not retain it.

@@ -102,7 +102,7 @@ func (b *bucket) put(name string, content []byte) error {
 	return err
 }
 
-// Replace implements objects.
+// Replace implements archive.Store.
 func (b *bucket) Replace(name string, content io.Reader) error {
 	var copied bytes.Buffer // see Put
 	if _, err := io.Copy(&copied, content); err != nil {

@@ -21,6 +21,8 @@ import (
 type Store interface {
 	// Put stores a file atomically and durably. It returns fs.ErrExist if the name is taken.
 	Put(name string, content io.Reader) error
+	// Replace is like Put, but overwrites a file. Readers get either version whole.
+	Replace(name string, content io.Reader) error
 	// Get opens a file. It returns fs.ErrNotExist if there is none.
 	Get(name string) (io.ReadCloser, error)
 	// List returns the sorted file names in dir, or the directory names if dir is empty.
@@ -31,8 +33,8 @@ type Store interface {
 const OpenEnded = ^model.LSN(0)
 
 // Push archives the WAL file at path. If the name is already archived, Push succeeds when the contents match,
-// and otherwise returns model.CodeRefused without overwriting it. If the key of the archived file is missing, it
-// succeeds only for a file that the cluster must have archived itself; see isSettled.
+// and otherwise returns model.CodeRefused without overwriting it. If the archived file is unreadable, Push succeeds
+// only for a file that the cluster must have archived itself (see isSettled), and replaces it if the cause is damage.
 //
 // Push skips .partial and .backup files. Recovery never requests them, and two .partial files of the same
 // name can differ after a failover with data loss.
@@ -73,50 +75,58 @@ func push(s Store, path string) error {
 		return err
 	}
 
-	content := io.MultiReader(f, checkAtEOF(func() error { return verify(file, f) }))
-	err = s.Put(Key(file.Name), sizedReader{content, f, info.Size()})
-	if !errors.Is(err, fs.ErrExist) {
+	content := func() io.Reader {
+		whole := io.NewSectionReader(f, 0, info.Size())
+		return sizedReader{io.MultiReader(whole, checkAtEOF(func() error { return verify(file, f) })), f, info.Size()}
+	}
+	if err := s.Put(Key(file.Name), content()); !errors.Is(err, fs.ErrExist) {
 		return err
 	}
 
 	// The name is taken, which is harmless if it holds the same WAL.
-	stored, err := s.Get(Key(file.Name))
-	if errors.Is(err, model.ErrEncryptionKey) && isSettled(path) {
-		return nil
+	stored, err := readArchived(s, file)
+	if err != nil && model.CodeOf(err) == model.CodeRefused && isSettled(path) {
+		if info.Size() == 0 || !errors.Is(err, model.ErrDamaged) { // an empty history is a placeholder; see Get
+			return nil
+		}
+		return replaceDamaged(s, file, content())
 	}
 	if err != nil {
-		return err
-	}
-	defer func() { _ = stored.Close() }() // read-only
-	if _, err := f.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
 
-	same, err := sameContent(f, stored)
-	if err != nil {
-		return err
-	}
-	if !same && file.Kind == wal.Segment {
-		same, err = sameRecords(s, file, path)
-		if err != nil {
-			return err
-		}
-	}
-	if !same {
+	own, err := io.ReadAll(content())
+	if err == nil && !bytes.Equal(stored, own) && (file.Kind == wal.History || !sameUpToSwitch(stored, own)) {
 		return errDiffers
+	}
+	return err
+}
+
+// replaceDamaged leaves the file as it is if the store forbids overwriting. The checks of the repository then report
+// the gap, and later WAL does not wait behind it.
+func replaceDamaged(s Store, f wal.File, content io.Reader) error {
+	if err := s.Replace(Key(f.Name), content); !errors.Is(err, model.ErrAccessDenied) {
+		return err
 	}
 	return nil
 }
 
-// sameRecords compares the file at path with its archived copy, as far as recovery would read them.
-func sameRecords(s Store, file wal.File, path string) (bool, error) {
-	stored, err := s.Get(Key(file.Name))
+// readArchived returns the content of an archived file. It fails like Store.Get, and like Damaged if the name of a
+// segment holds anything but the WAL at its position.
+func readArchived(s Store, f wal.File) ([]byte, error) {
+	file, err := s.Get(Key(f.Name))
 	if err != nil {
-		return false, err
+		return nil, err
 	}
-	a, errA := io.ReadAll(stored)
-	b, errB := os.ReadFile(path)
-	return sameUpToSwitch(a, b), errors.Join(errA, errB, stored.Close())
+
+	data, err := io.ReadAll(file)
+	if err := errors.Join(err, file.Close()); err != nil {
+		return nil, err
+	}
+	if verify(f, bytes.NewReader(data)) != nil {
+		return nil, Damaged(Key(f.Name), "it does not hold the WAL that its name stands for")
+	}
+	return data, nil
 }
 
 // LatestHistory returns the history of the highest timeline in s, followed by that timeline itself with End
@@ -248,24 +258,4 @@ func (a checkAtEOF) Read([]byte) (int, error) {
 		return 0, err
 	}
 	return 0, io.EOF
-}
-
-func sameContent(a, b io.Reader) (bool, error) {
-	left := make([]byte, 1<<16)
-	right := make([]byte, 1<<16)
-	for {
-		n, err := io.ReadFull(a, left)
-		m, errB := io.ReadFull(b, right)
-
-		isEOF := func(err error) bool { return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) }
-		same := bytes.Equal(left[:n], right[:m])
-		switch {
-		case err != nil && !isEOF(err):
-			return false, err
-		case errB != nil && !isEOF(errB):
-			return false, errB
-		case err != nil || !same:
-			return same, nil
-		}
-	}
 }

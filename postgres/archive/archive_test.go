@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -77,7 +78,7 @@ func (w *fixture) get(h model.TimelineHistory, file string) (string, error) {
 	return out.String(), err
 }
 
-// Push is atomic and idempotent, and never overwrites a file.
+// Push is atomic and idempotent, and never overwrites an intact file.
 func TestPush(t *testing.T) {
 	w := newFixture(t)
 	one := name(1, 1)
@@ -111,6 +112,51 @@ func TestPush(t *testing.T) {
 	w.archive = Dir(filepath.Join(t.TempDir(), "unmounted", "shop", "7512"))
 	if err := w.push(one, segment(1, 'a')); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("Push without archive root = %v, want ErrNotExist", err)
+	}
+}
+
+// writeOnce is a store whose credentials may not overwrite a file.
+type writeOnce struct{ Dir }
+
+func (writeOnce) Replace(string, io.Reader) error { return model.ErrAccessDenied }
+
+// A new primary archives the segments of its predecessor again.
+func TestPushMeetsDamage(t *testing.T) {
+	good := segment(2, 'a')
+	for shape, damaged := range map[string][]byte{
+		"stale": segment(1, 'a'), "truncated": good[:size/2], "zeroed": make([]byte, size), "empty": nil,
+	} {
+		t.Run(shape, func(t *testing.T) {
+			w := newFixture(t)
+			w.store(name(1, 2), damaged)
+			path := w.write(name(1, 2), good)
+			holds := func(want []byte) bool {
+				got, err := os.ReadFile(filepath.Join(string(w.archive), Key(name(1, 2))))
+				return err == nil && bytes.Equal(got, want)
+			}
+
+			err := Push(w.archive, path)
+			if !errors.Is(err, model.ErrDamaged) || errors.Is(err, model.ErrSecondWriter) || !holds(damaged) {
+				t.Errorf("on the current timeline, Push = %v; want the damage reported and left alone", err)
+			}
+			writer := Writer{
+				WALDir: filepath.Dir(path), History: model.TimelineHistory{{Timeline: 1, End: OpenEnded}}, SegmentSize: size,
+			}
+			if found, err := writer.FindForeign(w.archive, 0, nil); err != nil || len(found.Keys) > 0 {
+				t.Errorf("FindForeign = %v, %v; damage is no sign of a second writer", found.Keys, err)
+			}
+
+			w.write(wal.HistoryName(2), []byte("1\t0/380000\tfailover\n"))
+			if err := Push(writeOnce{w.archive}, path); err != nil || !holds(damaged) {
+				t.Errorf("without the right to overwrite, Push = %v; want archiving to go on", err)
+			}
+			if err := Push(w.archive, path); err != nil || !holds(good) {
+				t.Errorf("after a failover, Push = %v; want the segment replaced", err)
+			}
+			if err := w.push(name(1, 2), segment(2, 'b')); !errors.Is(err, model.ErrSecondWriter) || !holds(good) {
+				t.Errorf("with other contents, Push = %v; want a refusal", err)
+			}
+		})
 	}
 }
 

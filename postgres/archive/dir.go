@@ -46,7 +46,7 @@ func (d Dir) Put(name string, content io.Reader) error {
 	return err
 }
 
-// Replace is like Put, but overwrites a file atomically.
+// Replace implements Store.
 func (d Dir) Replace(name string, content io.Reader) error { return d.write(name, content, os.Rename) }
 
 // write fills a temporary file, which place then gives its name.

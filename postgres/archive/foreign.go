@@ -322,16 +322,10 @@ func readSegment(dir string, f wal.File) ([]byte, error) {
 
 // readStored returns an archived file. One that is gone, damaged or has another key says nothing about its writer.
 func readStored(s Store, f wal.File) (data []byte, isReadable bool, err error) {
-	file, err := s.Get(Key(f.Name))
+	data, err = readArchived(s, f)
 	if errors.Is(err, fs.ErrNotExist) || (err != nil && model.CodeOf(err) == model.CodeRefused) {
 		return nil, false, nil
 	}
-	if err != nil {
-		return nil, false, err
-	}
-
-	data, err = io.ReadAll(file)
-	err = errors.Join(err, file.Close())
 	return data, err == nil, err
 }
 

@@ -139,6 +139,9 @@ func either[T any](p *Pair, do func(Store) (T, error)) (T, error) {
 // Put implements Store, but always fails: only Push can store a file in a Pair.
 func (p *Pair) Put(string, io.Reader) error { return errors.ErrUnsupported }
 
+// Replace implements Store, and fails like Put.
+func (p *Pair) Replace(string, io.Reader) error { return errors.ErrUnsupported }
+
 // Get implements Store. It returns fs.ErrNotExist only if both stores do.
 func (p *Pair) Get(name string) (io.ReadCloser, error) {
 	return either(p, func(s Store) (io.ReadCloser, error) { return s.Get(name) })

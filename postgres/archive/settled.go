@@ -10,8 +10,8 @@ import (
 )
 
 // isSettled reports whether a file in a pg_wal or an outbox has had its turn to be archived: its timeline has ended, or
-// it is a history that no longer waits. A new primary archives such files again, possibly long after their key was
-// removed. For any other file, a name that is taken may be the work of a second writer.
+// it is a history that no longer waits. A new primary archives such files again, possibly after they were damaged
+// or their key was removed. For any other file, a name that is taken may be the work of a second writer.
 func isSettled(path string) bool {
 	dir := filepath.Dir(path)
 	file := wal.ParseName(filepath.Base(path))

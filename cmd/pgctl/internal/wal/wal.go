@@ -176,6 +176,7 @@ func OpenForRestore(ctx context.Context, at repository.Location, both, mayTurn b
 type unavailable struct{ err error }
 
 func (u unavailable) Put(string, io.Reader) error       { return u.err }
+func (u unavailable) Replace(string, io.Reader) error   { return u.err }
 func (u unavailable) Get(string) (io.ReadCloser, error) { return nil, u.err }
 func (u unavailable) List(string) ([]string, error)     { return nil, u.err }
 
