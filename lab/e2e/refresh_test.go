@@ -86,8 +86,13 @@ func TestRefresh(t *testing.T) {
 	outsider := createToken(t, "refresher", "--role", "operator", "--team", "ecom")
 	wantOutput(t, mustFail(t, "", append(refresh, "--token-file", outsider)...), "no cluster")
 	wantOutput(t, mustFail(t, "", "cluster", "refresh", source, "--confirm", source), "not created as a copy")
+
+	mustRun(t, "role", "rotate", name, "app", "--yes") // the replaced data still has the earlier password
+	staging = dsn(t, name)
+	stopLogins = watchPassword(t, staging)
 	mustRun(t, "restore", name, "--revert", "--confirm", name)
 	waitForResult(t, staging, names, "masked masked")
+	stopLogins()
 }
 
 // The source has no backups, and the copy has a standby.

@@ -142,7 +142,17 @@ func reinstate(pg *control.Instance) error {
 	if _, err := userfs.Own.Lstat(pg.Dir() + model.ReplacedSuffix); os.IsNotExist(err) {
 		return nil
 	}
-	if err := userfs.Own.Rename(pg.Dir()+model.ReplacedSuffix, pg.Dir()); err != nil {
+
+	kept := stateDir(pg.Dir() + model.ReplacedSuffix)
+	runtime, err := kept.loadRuntime()
+	if err != nil {
+		return err
+	}
+	runtime.Reinstated = true
+	if err := kept.save(runtimeFile, runtime); err != nil {
+		return err
+	}
+	if err := userfs.Own.Rename(string(kept), pg.Dir()); err != nil {
 		return err
 	}
 

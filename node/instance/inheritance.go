@@ -10,6 +10,7 @@ import (
 	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
+	"github.com/pgctl/pgctl/node/ha"
 	"github.com/pgctl/pgctl/postgres/config"
 	"github.com/pgctl/pgctl/postgres/detach"
 )
@@ -107,15 +108,17 @@ func (s *primarySteps) adopt(ctx context.Context, c *model.Cluster) error {
 	return errors.Join(err, conn.Close(ctx))
 }
 
-// replaceInheritedPasswords applies the roles of the spec before restored or copied data first admits clients. The data
-// has the passwords of its source or of an earlier time, or none after a mask. After a failure the primary opens all
-// the same, and the roleReconciler retries.
-func (s *primarySteps) replaceInheritedPasswords(ctx context.Context, task *node.Task) {
-	isFirstPrimary := len(task.View.Leadership.History) <= 1 && task.View.Postgres.Primary // so no failover waits
-	if task.Cluster.Status.Data.Origin == nil || !isFirstPrimary || s.state.snapshot().runtime.OpenedPrimary {
-		return
-	}
+// hasOlderData reports whether a primary is about to open data that was restored, copied or reinstated, and that has
+// admitted no client since. It is false in the failover of a cluster that has served, which must not wait.
+func hasOlderData(c *model.Cluster, v *ha.InstanceView, rc runtimeConfig) bool {
+	isFirstPrimary := len(v.Leadership.History) <= 1 && v.Postgres.Primary && !rc.OpenedPrimary
+	return rc.Reinstated || (c.Status.Data.Origin != nil && isFirstPrimary)
+}
 
+// replaceInheritedPasswords applies the roles of the spec to a closed primary, whose data has the passwords of its
+// source or of an earlier time, or none after a mask. After a failure the primary opens all the same, and the
+// roleReconciler retries.
+func (s *primarySteps) replaceInheritedPasswords(ctx context.Context, task *node.Task) {
 	ctx, cancel := context.WithTimeout(ctx, adoptTimeout)
 	defer cancel()
 	r := roleReconciler{env: s.env, secrets: s.secrets, changeIndex: s.changeIndex, alter: s.alterWhileClosed}

@@ -98,7 +98,9 @@ func (s *primarySteps) open(ctx context.Context, task node.Task) error {
 	if err := s.detachFromSource(ctx, &task); err != nil {
 		return err
 	}
-	s.replaceInheritedPasswords(ctx, &task)
+	if hasOlderData(&task.Cluster, &task.View, s.state.snapshot().runtime) {
+		s.replaceInheritedPasswords(ctx, &task)
+	}
 
 	if task.VerifyEpoch {
 		if err := s.confirmEpoch(ctx, s.self.Cluster, s.self.Incarnation, task.Epoch); err != nil {
@@ -119,10 +121,7 @@ func (s *primarySteps) open(ctx context.Context, task node.Task) error {
 	}
 
 	if task.Rule == nil {
-		return s.config.update(ctx, func(rc *runtimeConfig) {
-			rc.Open = true
-			rc.OpenedPrimary = true
-		})
+		return s.config.update(ctx, (*runtimeConfig).openAsPrimary)
 	}
 
 	if err := s.state.updateLocal(func(l *ha.Local) { l.RecordRule(task.Step) }); err != nil {
@@ -131,8 +130,7 @@ func (s *primarySteps) open(ctx context.Context, task node.Task) error {
 	_, names := syncStandbyNames(task.Step, task.View.Members)
 	err := s.config.update(ctx, func(rc *runtimeConfig) {
 		rc.SyncNames = names
-		rc.Open = true
-		rc.OpenedPrimary = true
+		rc.openAsPrimary()
 	})
 	if err != nil {
 		return err
