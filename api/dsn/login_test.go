@@ -57,3 +57,12 @@ func TestStrongestProof(t *testing.T) {
 		}
 	}
 }
+
+// pgjdbc 42.5.5 gives its password to a server without channel binding, whatever the URL says.
+func TestJDBCNeedsTheCA(t *testing.T) {
+	request := api.DSNRequest{Driver: api.DriverJDBC}
+	got, err := dsn.Build(dsn.Addresses{Hosts: hosts, SCRAM: true}, request)
+	if err != nil || got.ChannelBinding || len(dsn.ProofWarnings(request, got)) == 0 {
+		t.Errorf("without a CA, %+v (%v) counts as a string that verifies the server", got, err)
+	}
+}

@@ -68,7 +68,7 @@ func (c connection) tls() []parameter {
 	}
 
 	switch {
-	case c.bindsChannel() && c.Driver == api.DriverJDBC:
+	case c.scram && !c.Pooler && c.Driver == api.DriverJDBC:
 		return append(list, parameter{"channelBinding", "require"})
 	case c.bindsChannel():
 		return append(list, parameter{"channel_binding", "require"})
@@ -78,10 +78,11 @@ func (c connection) tls() []parameter {
 	return list
 }
 
-// bindsChannel reports whether the string can require channel binding. PgBouncer and asyncpg lack it, and node-postgres
-// cannot insist on it.
+// bindsChannel reports whether the string can rely on channel binding. PgBouncer and asyncpg lack it, node-postgres
+// cannot insist on it, and pgjdbc before 42.7.7 logs in without it although the string requires it.
 func (c connection) bindsChannel() bool {
-	return c.scram && !c.Pooler && c.Driver != api.DriverAsyncpg && c.Driver != api.DriverNodePostgres
+	unreliable := []api.Driver{api.DriverAsyncpg, api.DriverNodePostgres, api.DriverJDBC}
+	return c.scram && !c.Pooler && !slices.Contains(unreliable, c.Driver)
 }
 
 // connectTimeout is in seconds and applies to each address.

@@ -55,7 +55,7 @@ func (r driverRig) expectWrites(proof string, flags ...string) {
 		var text string
 		eventually(r.T, fmt.Sprint("a string with ", proof, " for ", driver, flags), func() (bool, string) {
 			text = r.stringOf(driver, flags...)
-			return strings.Contains(text, proof) || strings.Contains(text, "inding=require"), text
+			return strings.Contains(text, proof) || strings.Contains(text, "channel_binding=require"), text
 		})
 		all = append(all, r.start(driver, text))
 	}
