@@ -84,25 +84,49 @@ func (p person) grant(t *testing.T) (grant login.Grant) {
 	return grant
 }
 
-func logIn(t *testing.T, name string) person {
-	p := person{name, filepath.Join(t.TempDir(), "config.toml")}
+// runLogin runs pgctl context login, and calls visit with the link that it shows.
+func (p person) runLogin(t *testing.T, visit func(link string, command *os.Process)) (output string, err error) {
 	ca := filepath.Join(t.TempDir(), "ca.pem")
 	if err := os.WriteFile(ca, []byte(mustRun(t, "access", "certificate", "ca")), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	c := p.command("context", "login", "127.0.0.2", "--oidc", "--context", "work", "--ca", ca)
 	stderr, _ := c.StderrPipe()
 	startCommand(t, c)
-	var output []string
-	for lines := bufio.NewScanner(stderr); lines.Scan(); output = append(output, lines.Text()) {
+	var printed []string
+	for lines := bufio.NewScanner(stderr); lines.Scan(); printed = append(printed, lines.Text()) {
 		if link, ok := strings.CutPrefix(lines.Text(), "To sign in, open "); ok {
-			issuer.Approve(t, link, name)
+			visit(link, c.Process)
 		}
 	}
-	if err := c.Wait(); err != nil {
-		t.Fatalf("pgctl context login: %v\n%s", err, strings.Join(output, "\n"))
+	return strings.Join(printed, "\n"), c.Wait()
+}
+
+func logIn(t *testing.T, name string) person {
+	p := person{name, filepath.Join(t.TempDir(), "config.toml")}
+	if out, err := p.runLogin(t, func(link string, _ *os.Process) { issuer.Approve(t, link, name) }); err != nil {
+		t.Fatalf("pgctl context login: %v\n%s", err, out)
 	}
 	return p
+}
+
+func checkInterruptedLogin(t *testing.T) {
+	dir := t.TempDir()
+	p := person{"bob", filepath.Join(dir, "config.toml")}
+	out, err := p.runLogin(t, func(_ string, command *os.Process) {
+		if err := command.Signal(os.Interrupt); err != nil {
+			t.Error(err)
+		}
+	})
+
+	if exit, ok := errors.AsType[*exec.ExitError](err); !ok || exit.ExitCode() != 130 {
+		t.Errorf("pgctl context login ended with %v, want status 130", err)
+	}
+	wantOutput(t, out, "the login was interrupted, and nothing was saved")
+	if saved, err := os.ReadDir(dir); err != nil || len(saved) > 0 {
+		t.Errorf("the login has saved %v (%v)", saved, err)
+	}
 }
 
 // A team member logs in once, and uses the API and psql before and after a failover, until leaving the team.
@@ -148,6 +172,7 @@ func TestLoginAtIdentityProvider(t *testing.T) {
 	first := checkRenewal(t, ann)
 	t.Run("console", checkConsoleLogin)
 	t.Run("code flow", checkCodeFlow)
+	t.Run("Ctrl-C", checkInterruptedLogin)
 
 	old, host := primaryOf(t, "club")
 	killHost(t, host)

@@ -142,6 +142,23 @@ hosts:
 	}
 }
 
+// TestSetupWithoutPgBouncer installs a host whose package manager cannot get PgBouncer.
+func TestSetupWithoutPgBouncer(t *testing.T) {
+	requireFullLab(t)
+	t.Parallel() // not sensitive to timing
+	lab, binary := startLab(t, hosts.Config{Name: labName("pgctl-nopo"), Sites: []int{1}, Bare: true})
+	createAdmin(t, lab)
+	w := newWorkstation(t, containerTestbed{lab}, binary)
+	w.shell("h1", "dpkg --purge pgbouncer && rm -rf /etc/apt/sources.list* /var/lib/apt/lists/*")
+
+	list := w.write("hosts.yaml", "backups: none\nhosts: [{name: h1, address: 10.77.1.11}]")
+	out, err := w.run("up", "-f", list, "--yes", "--ssh-config", filepath.Join(w.home, "ssh-config"))
+	if exitCode(err) != 1 || !strings.Contains(out, "h1 has no PgBouncer") {
+		t.Errorf("pgctl up ended with %v, want status 1 and the step that it has skipped:\n%s", err, out)
+	}
+	w.mustRun("host", "show", "h1") // all other steps are done
+}
+
 // runDisrupted runs pgctl and calls inject as soon as it starts changing h2. It returns pgctl's stderr.
 func (w *workstation) runDisrupted(args []string, inject func(*os.Process) error) (string, error) {
 	w.Helper()
