@@ -226,6 +226,9 @@ var dataKinds = []dataKind{
 // raceParameters are those of the cluster, and of every copy.
 const raceParameters = `autovacuum: "off", shared_buffers: 1GB, max_wal_size: 2GB`
 
+// racePatience is how long a backup or a purge of gigabytes may take on a slow machine.
+const racePatience = 10 * time.Minute
+
 // race is a cluster named bench, with the tools that back it up.
 type race struct {
 	backupTool
@@ -297,14 +300,14 @@ func (r *race) startBackups() {
 		r.peer.call("stanza-create")
 		r.drainWAL(r.b)
 	}
-	eventually(r.b, "the first backup is complete", func() (bool, string) {
+	eventuallyWithin(r.b, racePatience, "the first backup is complete", func() (bool, string) {
 		list := readBackups(r.b, "bench")
 		return len(list.Backups) > 0, toJSON(list)
 	})
 }
 
 func (r *race) awaitIdle() (list api.Backups) {
-	eventually(r.b, "no backup runs", func() (bool, string) {
+	eventuallyWithin(r.b, racePatience, "no backup runs", func() (bool, string) {
 		list = readBackups(r.b, "bench")
 		return len(list.Operations) == 0, toJSON(list)
 	})
@@ -313,7 +316,7 @@ func (r *race) awaitIdle() (list api.Backups) {
 
 func (r *race) purge(name string) {
 	mustRun(r.b, "delete", name, "--confirm", name, "--keep", "0", "--discard-wal")
-	eventually(r.b, name+" has left the disk", func() (bool, string) {
+	eventuallyWithin(r.b, racePatience, name+" has left the disk", func() (bool, string) {
 		left, _ := filepath.Glob(testbed.dir + "/*/data/instances/" + name + "-?/*/pgdata*")
 		return left == nil, fmt.Sprint(left)
 	})
