@@ -20,14 +20,19 @@ import (
 // silenceTimeout ends a call to a relay that has frozen. One that runs notices a stall of S3 sooner.
 const silenceTimeout = 90 * time.Second
 
-func newTransport(socket string) *http.Transport {
+// keyConnections is how many calls that use only keys a client makes at once.
+const keyConnections = 8
+
+// newTransport lets calls wait once it has the given number of connections, which the relay might otherwise refuse.
+func newTransport(socket string, connections int) *http.Transport {
 	return &http.Transport{
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 			conn, err := new(net.Dialer).DialContext(ctx, "unix", socket)
 			return watchedConn{conn}, err
 		},
 		DisableCompression:  true,
-		MaxIdleConnsPerHost: callsPerGrant,
+		MaxConnsPerHost:     connections,
+		MaxIdleConnsPerHost: connections,
 		IdleConnTimeout:     idleTimeout / 2,
 	}
 }
@@ -50,12 +55,14 @@ func (c watchedConn) ReadFrom(r io.Reader) (int64, error) { return copyInBulk(c,
 
 // client is a Target in the relay.
 type client struct {
-	ticket    Ticket
-	transport *http.Transport
+	ticket          Ticket
+	transfers, keys *http.Transport // see call.usesOnlyKeys
 }
 
 // Dial returns the target of a ticket. It does no I/O. A relay that does not answer counts as an outage that may pass.
-func Dial(t Ticket) Target { return client{t, newTransport(t.Socket)} }
+func Dial(t Ticket) Target {
+	return client{t, newTransport(t.Socket, callsPerGrant), newTransport(t.Socket, keyConnections)}
+}
 
 // reply is the body of a response.
 type reply struct {
@@ -83,7 +90,11 @@ func (c client) send(ctx context.Context, arguments call, content io.Reader) (re
 	}
 	request.ContentLength = int64(len(line)) + arguments.Upload.Size
 
-	response, err := c.transport.RoundTrip(request) //nolint:bodyclose // the caller does
+	transport := c.transfers
+	if arguments.usesOnlyKeys() {
+		transport = c.keys
+	}
+	response, err := transport.RoundTrip(request) //nolint:bodyclose // the caller does
 	if err != nil {
 		return reply{}, unanswered(ctx, err)
 	}

@@ -88,6 +88,10 @@ type call struct {
 	Stanzas       []*age.Stanza    `json:"stanzas,omitempty"`
 }
 
+// usesOnlyKeys reports whether a call needs no connection to S3. It must not wait for the calls that do: a client
+// stops reading a download until the key in its header is unwrapped.
+func (c call) usesOnlyKeys() bool { return c.Method == methodWrap || c.Method == methodUnwrap }
+
 // answer has the results of a method.
 type answer struct {
 	Failure *s3.Failure `json:"failure,omitempty"`

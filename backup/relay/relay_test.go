@@ -13,6 +13,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
+
+	"filippo.io/age"
 
 	"github.com/pgctl/pgctl/backup/relay"
 	"github.com/pgctl/pgctl/backup/relay/relaytest"
@@ -33,6 +36,10 @@ func (t target) Delete(ctx context.Context, _ string) error {
 	t.hanging <- struct{}{}
 	<-ctx.Done()
 	return ctx.Err()
+}
+
+func (target) Unwrap(context.Context, relay.KeyedFile, []*age.Stanza) (relay.Unwrapped, error) {
+	return relay.Unwrapped{}, nil
 }
 
 func (target) Put(_ context.Context, u s3.Upload, _ io.Reader) error {
@@ -181,6 +188,33 @@ func TestBusyGrantHoldsUpNoOther(t *testing.T) {
 	cancel()
 	calls.Wait()
 	f.want("the ticket whose calls were canceled", busy, "busy")
+}
+
+// A restore with many workers begins more downloads than the relay serves, and none goes on without its key.
+func TestKeysDoNotWaitForTransfers(t *testing.T) {
+	f := start(t)
+	ticket := f.issue(grantOf("busy", ""))
+	client := relay.Dial(ticket)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	var calls sync.WaitGroup
+	for range 2 * relay.ConnectionsPerUser {
+		calls.Go(func() {
+			if err := client.Delete(ctx, ""); !errors.Is(err, context.Canceled) {
+				t.Errorf("a call that should have waited for its turn: %v", err)
+			}
+		})
+	}
+	for range relay.CallsPerGrant {
+		<-f.hanging
+	}
+
+	for _, asker := range []relay.Target{client, relay.Dial(ticket)} {
+		if _, err := asker.Unwrap(ctx, relay.KeyedFile{}, nil); err != nil {
+			t.Errorf("while all turns are taken, Unwrap: %v", err)
+		}
+	}
+	cancel()
+	calls.Wait()
 }
 
 func TestConnectionsOfOneUserAreLimited(t *testing.T) {

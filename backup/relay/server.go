@@ -33,11 +33,13 @@ func (s server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		refuse(w, r, err)
 		return
 	}
-	select {
-	case grant.calls <- struct{}{}:
-		defer func() { <-grant.calls }()
-	case <-r.Context().Done():
-		return
+	if !c.usesOnlyKeys() {
+		select {
+		case grant.calls <- struct{}{}:
+			defer func() { <-grant.calls }()
+		case <-r.Context().Done():
+			return
+		}
 	}
 
 	if c.Method == methodGet {
