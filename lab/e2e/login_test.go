@@ -124,7 +124,7 @@ func checkInterruptedLogin(t *testing.T) {
 		t.Errorf("pgctl context login ended with %v, want status 130", err)
 	}
 	wantOutput(t, out, "the login was interrupted, and nothing was saved")
-	if saved, err := os.ReadDir(dir); err != nil || len(saved) > 0 {
+	if saved, err := directoryFiles(dir).list("."); err != nil || len(saved) > 0 {
 		t.Errorf("the login has saved %v (%v)", saved, err)
 	}
 }

@@ -33,8 +33,9 @@ type Store interface {
 const OpenEnded = ^model.LSN(0)
 
 // Push archives the WAL file at path. If the name is already archived, Push succeeds when the contents match,
-// and otherwise returns model.CodeRefused without overwriting it. If the archived file is unreadable, Push succeeds
-// only for a file that the cluster must have archived itself (see isSettled), and replaces it if the cause is damage.
+// and otherwise returns model.CodeRefused without overwriting it. If the archived file is damaged or its key is
+// missing, Push succeeds only for a file that the cluster must have archived itself; see isSettled. It then replaces a
+// damaged file.
 //
 // Push skips .partial and .backup files. Recovery never requests them, and two .partial files of the same
 // name can differ after a failover with data loss.
@@ -85,8 +86,9 @@ func push(s Store, path string) error {
 
 	// The name is taken, which is harmless if it holds the same WAL.
 	stored, err := readArchived(s, file)
-	if err != nil && model.CodeOf(err) == model.CodeRefused && isSettled(path) {
-		if info.Size() == 0 || !errors.Is(err, model.ErrDamaged) { // an empty history is a placeholder; see Get
+	isDamaged := errors.Is(err, model.ErrDamaged)
+	if (isDamaged || errors.Is(err, model.ErrEncryptionKey)) && isSettled(path) {
+		if info.Size() == 0 || !isDamaged { // an empty history is a placeholder; see Get
 			return nil
 		}
 		return replaceDamaged(s, file, content())
