@@ -148,7 +148,7 @@ func reinstate(pg *control.Instance) error {
 	if err != nil {
 		return err
 	}
-	runtime.Reinstated = true
+	runtime.OlderData = true
 	if err := kept.save(runtimeFile, runtime); err != nil {
 		return err
 	}

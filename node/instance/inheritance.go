@@ -3,6 +3,7 @@ package instance
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -15,8 +16,11 @@ import (
 	"github.com/pgctl/pgctl/postgres/detach"
 )
 
-// adoptTimeout bounds each preparation of inherited data without which a primary may open.
+// adoptTimeout bounds the preparation of inherited data, without which a primary may open.
 const adoptTimeout = 5 * time.Second
+
+// passwordsTimeout bounds one attempt to set the passwords of inherited data.
+const passwordsTimeout = time.Minute
 
 // detachMark returns the name of the replication origin that a promoted standby cluster has once it is detached.
 //
@@ -112,22 +116,41 @@ func (s *primarySteps) adopt(ctx context.Context, c *model.Cluster) error {
 // admitted no client since. It is false in the failover of a cluster that has served, which must not wait.
 func hasOlderData(c *model.Cluster, v *ha.InstanceView, rc runtimeConfig) bool {
 	isFirstPrimary := len(v.Leadership.History) <= 1 && v.Postgres.Primary && !rc.OpenedPrimary
-	return rc.Reinstated || (c.Status.Data.Origin != nil && isFirstPrimary)
+	return rc.OlderData || (c.Status.Data.Origin != nil && isFirstPrimary)
 }
+
+// noteOlderData prepares the promotion of an instance whose restored or copied cluster has yet to open. By the time
+// that the instance opens, the store no longer tells such a takeover from a failover.
+func (s *primarySteps) noteOlderData(task *node.Task) error {
+	if task.Cluster.Status.Data.Origin == nil || task.View.Leadership.MayHaveServed() {
+		return nil
+	}
+	return s.config.persist(func(rc *runtimeConfig) { rc.OlderData = true })
+}
+
+// errRoleRefused marks the errors of single roles, which are unlike an attempt that was cut short: the other roles have
+// their passwords, and the next attempt would fail in the same way.
+var errRoleRefused = errors.New("not all roles were changed")
 
 // replaceInheritedPasswords applies the roles of the spec to a closed primary, whose data has the passwords of its
-// source or of an earlier time, or none after a mask. After a failure the primary opens all the same, and the
-// roleReconciler retries.
-func (s *primarySteps) replaceInheritedPasswords(ctx context.Context, task *node.Task) {
-	ctx, cancel := context.WithTimeout(ctx, adoptTimeout)
+// source or of an earlier time, or none after a mask. The primary must not open after an error. A role that cannot be
+// changed is no error: the roleReconciler reports it, and the operator needs an open primary to remove the cause.
+func (s *primarySteps) replaceInheritedPasswords(ctx context.Context, task *node.Task) error {
+	ctx, cancel := context.WithTimeout(ctx, passwordsTimeout)
 	defer cancel()
+
 	r := roleReconciler{env: s.env, secrets: s.secrets, changeIndex: s.changeIndex, alter: s.alterWhileClosed}
-	if err := r.applyRoles(ctx, &task.Cluster); err != nil {
-		s.log.Warn("failed to set the passwords before opening; will retry", "error", err)
+	switch err := r.applyRoles(ctx, &task.Cluster); {
+	case errors.Is(err, errRoleRefused):
+		s.log.Warn("failed to apply the roles before opening; will retry", "error", err)
+	case err != nil:
+		return fmt.Errorf("set today's passwords before opening: %w", err)
 	}
+	return nil
 }
 
-// alterWhileClosed implements roles.AlterFunc.
+// alterWhileClosed implements roles.AlterFunc. If change fails in a session that has survived, the error is also an
+// errRoleRefused.
 func (s *primarySteps) alterWhileClosed(
 	ctx context.Context, database string, change func(*pgx.Conn) ([]string, error),
 ) ([]string, error) {
@@ -137,6 +160,9 @@ func (s *primarySteps) alterWhileClosed(
 	}
 
 	changes, err := change(conn)
+	if err != nil && !conn.IsClosed() && ctx.Err() == nil {
+		err = fmt.Errorf("%w: %w", errRoleRefused, err)
+	}
 	return changes, errors.Join(err, conn.Close(ctx))
 }
 

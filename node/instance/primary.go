@@ -99,7 +99,9 @@ func (s *primarySteps) open(ctx context.Context, task node.Task) error {
 		return err
 	}
 	if hasOlderData(&task.Cluster, &task.View, s.state.snapshot().runtime) {
-		s.replaceInheritedPasswords(ctx, &task)
+		if err := s.replaceInheritedPasswords(ctx, &task); err != nil {
+			return err
+		}
 	}
 
 	if task.VerifyEpoch {
@@ -151,6 +153,9 @@ func (s *primarySteps) promote(ctx context.Context, task node.Task) error {
 		return err
 	}
 	if err := s.holdInheritedWorkers(ctx, &task.View.Leadership); err != nil {
+		return err
+	}
+	if err := s.noteOlderData(&task); err != nil {
 		return err
 	}
 

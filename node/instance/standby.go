@@ -129,7 +129,7 @@ func (s *standbySteps) follow(ctx context.Context, task node.Task) error {
 			rc.ReplayNow = false
 			rc.Promoted = nil
 			rc.Open = true
-			rc.Reinstated = false // it gets the passwords from its primary
+			rc.OlderData = false // it gets the passwords from its primary
 			rc.Candidate = false
 		}
 	})

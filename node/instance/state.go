@@ -25,8 +25,8 @@ type runtimeConfig struct {
 	SyncSlots      bool          `json:"syncSlots,omitempty"`     // synchronize the primary's failover slots
 	Started        bool          `json:"started,omitempty"`       // and not stopped since, so being down is a crash
 	Promoted       *ha.Promotion `json:"promoted,omitempty"`      // the completed promotion, until it follows again
-	// Reinstated is set from the undoing of a restore or upgrade until the instance next opens.
-	Reinstated bool `json:"reinstated,omitempty"`
+	// OlderData is set until the instance next opens, if its roles may have outdated passwords; see hasOlderData.
+	OlderData bool `json:"olderData,omitempty"`
 	// LogicalSlots has the logical slots that are pgctl's to maintain here, each with the epoch in which the instance has
 	// had it as the primary, or hadCopy or awaitsCopy. It is replaced, never modified.
 	LogicalSlots map[string]model.Epoch `json:"logicalSlots,omitempty"`
@@ -35,7 +35,7 @@ type runtimeConfig struct {
 func (rc *runtimeConfig) openAsPrimary() {
 	rc.Open = true
 	rc.OpenedPrimary = true
-	rc.Reinstated = false
+	rc.OlderData = false
 }
 
 // applyDelay returns recovery_min_apply_delay. A delayed standby loses its delay once it is chosen for promotion.
