@@ -255,6 +255,9 @@ func liveStatus(received node.InstanceReport, primaryLSN model.LSN) api.LiveStat
 		if r.Primary {
 			live.Role = api.RolePrimary
 		}
+		if r.Primary && !r.Open {
+			live.Activity = r.Detail // the error of the step that should have opened it
+		}
 	case ha.Starting:
 		live.State = api.StateStarting
 		live.Activity = r.Detail

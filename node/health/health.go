@@ -352,11 +352,7 @@ func (h *Check) checkPrimary(primary *model.Instance) {
 		p.Code = codePrimaryRestarting
 		p.Message = "primary " + primary.Name + " is restarting"
 	case !live.Open:
-		p.Code = codePrimaryClosed
-		p.Message = "primary " + primary.Name + " is not accepting connections"
-		p.Reason = "connections are allowed once the standbys in the sync rule confirm that they follow it"
-		p.WaitingFor = h.refs(rule.Standbys...)
-		h.explainMissingStandby(&p, primary)
+		h.explainClosedPrimary(&p, primary)
 	case live.State != api.StateRunning || live.Access.Unanswered:
 		h.explainUnresponsive(&p, primary)
 	case rule.Acks > len(streaming) || live.CommitWaitMs >= model.BlockedAfter.Milliseconds():
@@ -430,6 +426,23 @@ func (h *Check) explainFirstOpening(p *api.Problem, primary *model.Instance) {
 	}
 	p.Message = "the new cluster is waiting for its standbys"
 	p.Reason = "connections are allowed once " + standbysCaughtUp(h.Cluster.Spec.Acks())
+}
+
+// explainClosedPrimary completes p for a running primary that admits no clients, in a cluster that has served.
+func (h *Check) explainClosedPrimary(p *api.Problem, primary *model.Instance) {
+	rule := h.Leadership.EffectiveRule()
+	p.Code = codePrimaryClosed
+	p.Message = "primary " + primary.Name + " is not accepting connections"
+
+	failure := h.live[primary.Incarnation].Activity
+	if failure != "" && len(h.streaming(rule)) >= rule.Acks {
+		p.Reason = failure
+		return
+	}
+
+	p.Reason = "connections are allowed once the standbys in the sync rule confirm that they follow it"
+	p.WaitingFor = h.refs(rule.Standbys...)
+	h.explainMissingStandby(p, primary)
 }
 
 // explainBlockedCommits completes p for a primary with fewer streaming standbys than its sync rule needs.

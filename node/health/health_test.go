@@ -119,6 +119,15 @@ func TestHealth(t *testing.T) {
 			"shop-2 on host db2; shop-3 on host db3",
 		},
 		{
+			"cannot open", 3, func(v *health.View) {
+				v.Live[0].Open = false
+				v.Live[0].Activity = "invalid page in block 0"
+			},
+			api.LevelDown,
+			[]string{"primary shop-1 is not accepting connections", "invalid page in block 0"},
+			"shop-1 on host db1",
+		},
+		{
 			"commits are blocked", 3,
 			func(v *health.View) { v.Live[1].Streaming, v.Live[2].Streaming = false, false }, api.LevelDown,
 			[]string{"commits are blocked", "0 of shop-2, shop-3 are streaming, although", "check host db1"},
