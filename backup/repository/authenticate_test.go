@@ -2,6 +2,7 @@ package repository
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"os"
 	"path/filepath"
@@ -46,7 +47,7 @@ func TestFilesAreAuthenticated(t *testing.T) {
 	if _, err := age.Decrypt(bytes.NewReader(own), key); err != nil {
 		t.Errorf("age itself cannot read the file: %v", err)
 	}
-	if _, err := read(must(Open(access, "shop/1")), "plain"); !errors.Is(err, errNotEncrypted) {
+	if _, err := read(must(Open(access, "shop/1")), "plain"); !errors.Is(err, archive.ErrNotEncrypted) {
 		t.Errorf("plain: %v", err)
 	}
 	access.AcceptUnencrypted = true
@@ -70,4 +71,26 @@ func TestHistoryIsEncryptedLater(t *testing.T) {
 	}
 	check(t, push("1\t0/300000\tfailover\n"))
 	must(archive.LatestHistory(must(Open(access, "shop/1"))))
+}
+
+// After a failover, the new primary archives segments again that its predecessor has stored before the key.
+func TestUnencryptedSegmentIsArchivedAgain(t *testing.T) {
+	const size = 1 << 20
+	segment := make([]byte, size)
+	binary.NativeEndian.PutUint64(segment[8:], 2*size)
+	binary.NativeEndian.PutUint32(segment[32:], size)
+	walDir := t.TempDir()
+	path := filepath.Join(walDir, "000000010000000000000002")
+	check(t, os.WriteFile(path, segment, 0o600))
+
+	access := Access{URL: t.TempDir()}
+	push := func() error { return archive.Push(must(Open(access, "shop/1")), path) }
+	check(t, push())
+
+	access.Identities = must(age.GenerateX25519Identity()).String()
+	if err := push(); !errors.Is(err, archive.ErrNotEncrypted) {
+		t.Errorf("on the current timeline, Push = %v; want a refusal", err)
+	}
+	check(t, os.WriteFile(filepath.Join(walDir, "00000002.history"), []byte("1\t0/380000\tfailover\n"), 0o600))
+	check(t, push())
 }

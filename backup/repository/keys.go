@@ -13,14 +13,11 @@ import (
 	"github.com/pgctl/pgctl/postgres/wal"
 )
 
-var (
-	errOtherKey     = errors.New("is encrypted with another key")
-	errNotEncrypted = errors.New("is not encrypted, so nothing proves that this cluster wrote it")
-)
+var errOtherKey = errors.New("is encrypted with another key")
 
 // lacksKey reports whether err means that a file may be intact, but needs another key or none.
 func lacksKey(err error) bool {
-	return errors.Is(err, errOtherKey) || errors.Is(err, errNotEncrypted)
+	return errors.Is(err, errOtherKey) || errors.Is(err, archive.ErrNotEncrypted)
 }
 
 // Recipients returns the public keys of an age identity file, in its order. It returns nil if Open would refuse it.

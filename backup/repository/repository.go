@@ -414,7 +414,7 @@ func (r *Repository) decrypt(name string, data []byte, opened *bytes.Buffer) ([]
 		}
 		data = opened.Bytes()
 	case mustBeEncrypted && (hasSummary || bytes.HasPrefix(data, []byte(zstdMagic))):
-		return nil, model.Errorf(model.CodeRefused, "%s %w", name, errNotEncrypted).
+		return nil, model.Errorf(model.CodeRefused, "%s %w", name, archive.ErrNotEncrypted).
 			WithHint("if it was written before the repository had a key, set spec.pgctl.backup.acceptUnencrypted")
 	case mustBeEncrypted:
 		return nil, archive.Damaged(name, "it is not an age file")

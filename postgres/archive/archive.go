@@ -29,13 +29,16 @@ type Store interface {
 	List(dir string) ([]string, error)
 }
 
+// ErrNotEncrypted is what Store.Get returns if the store has a key, and refuses a file that has none.
+var ErrNotEncrypted = errors.New("is not encrypted, so nothing proves that this cluster wrote it")
+
 // OpenEnded is the end LSN of a timeline that is still being written.
 const OpenEnded = ^model.LSN(0)
 
 // Push archives the WAL file at path. If the name is already archived, Push succeeds when the contents match,
-// and otherwise returns model.CodeRefused without overwriting it. If the archived file is damaged or its key is
-// missing, Push succeeds only for a file that the cluster must have archived itself; see isSettled. It then replaces a
-// damaged file.
+// and otherwise returns model.CodeRefused without overwriting it. If the archived file is damaged or not under
+// a present key, Push succeeds only for a file that the cluster must have archived itself; see isSettled. It then
+// replaces a damaged file.
 //
 // Push skips .partial and .backup files. Recovery never requests them, and two .partial files of the same
 // name can differ after a failover with data loss.
@@ -87,7 +90,9 @@ func push(s Store, path string) error {
 	// The name is taken, which is harmless if it holds the same WAL.
 	stored, err := readArchived(s, file)
 	isDamaged := errors.Is(err, model.ErrDamaged)
-	if (isDamaged || errors.Is(err, model.ErrEncryptionKey)) && isSettled(path) {
+	// A later backup needs every history, so a history from before the key must be equal; see Repository.Put.
+	lacksKey := errors.Is(err, model.ErrEncryptionKey) || (errors.Is(err, ErrNotEncrypted) && file.Kind == wal.Segment)
+	if (isDamaged || lacksKey) && isSettled(path) {
 		if info.Size() == 0 || !isDamaged { // an empty history is a placeholder; see Get
 			return nil
 		}
