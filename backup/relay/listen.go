@@ -14,6 +14,7 @@ import (
 
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/system/process"
+	"github.com/pgctl/pgctl/system/systemd"
 )
 
 // Each grant has its own connections to S3 and its own turns, so no cluster waits for another.
@@ -61,6 +62,7 @@ func Serve(ctx context.Context, at Place, open Opener) error {
 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	go systemd.KeepAlive(ctx)
 	go func() {
 		awaitChange(ctx, append([]string{at.Socket}, systemRoots...))
 		_ = s.Close() // clients repeat what it breaks off

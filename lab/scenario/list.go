@@ -132,7 +132,7 @@ var scenarios = []Scenario{
 	},
 	{
 		Name: "daemon SIGSTOP until the watchdog restarts it", NoFailover: true, MaxGap: steadyGap,
-		fault: disruptDaemon(65*time.Second, "pkill", "-STOP", "-x", "pgctl"),
+		fault: suspendDaemon,
 	},
 	{
 		Name: "daemon restart", NoFailover: true, MaxGap: steadyGap,

@@ -105,6 +105,24 @@ func disruptDaemon(d time.Duration, command ...string) fault {
 	}
 }
 
+// suspendDaemon suspends all of pgctl on the primary's host. systemd must replace the daemon and the relay there, but
+// leave the relays of the other hosts alone.
+func suspendDaemon(ctx context.Context, r *run) error {
+	if err := disruptDaemon(65*time.Second, "pkill", "-STOP", "-x", "pgctl")(ctx, r); err != nil {
+		return err
+	}
+	if err := r.exec(ctx, r.primaryHost(), "systemctl", "kill", "--signal=CONT", "pgctl-guard"); err != nil {
+		return err
+	}
+
+	for _, h := range r.standbyHosts() {
+		if err := r.exec(ctx, h, "sh", "-c", "! journalctl -b -u pgctl-relay | grep Watchdog"); err != nil {
+			return err
+		}
+	}
+	return r.archiveWAL(ctx)
+}
+
 // stopDaemons stops all daemons for a minute.
 func stopDaemons(ctx context.Context, r *run) error {
 	stop := func(h hosts.Host) error { return r.exec(ctx, h, "systemctl", "stop", "pgctl") }

@@ -6,6 +6,10 @@ import (
 	"fmt"
 	"os/user"
 	"time"
+
+	"github.com/coreos/go-systemd/v22/daemon"
+
+	"github.com/pgctl/pgctl/internal/clock"
 )
 
 const (
@@ -15,7 +19,8 @@ const (
 	relayAccount      = "pgctl-relay"
 	relayDescription  = "pgctl relay to repositories"
 	relayRestartDelay = 100 * time.Millisecond
-	usageStatus       = 2 // of pgctl
+	relayWatchdog     = time.Minute // like that of the daemon
+	usageStatus       = 2           // of pgctl
 )
 
 // exitStatuses is the value of a property that lists exit statuses and signals.
@@ -36,14 +41,25 @@ func RelayAccount(ctx context.Context) (*user.User, error) {
 	return user.Lookup(relayAccount)
 }
 
-// EnsureRelay runs p in RelayUnit, unless that exists. The unit outlives the daemon and ends with a reboot. It fails
-// like Start.
+// KeepAlive tells systemd that this process is not frozen, until ctx is done. It returns at once unless the process
+// has a watchdog.
+func KeepAlive(ctx context.Context) {
+	timeout, _ := daemon.SdWatchdogEnabled(false) // 0 after an error
+	for timeout > 0 && clock.Sleep(ctx, timeout/10) == nil {
+		_, _ = daemon.SdNotify(false, daemon.SdNotifyWatchdog) // if all fail, systemd restarts the process
+	}
+}
+
+// EnsureRelay runs p in RelayUnit, unless that exists. The unit outlives the daemon and ends with a reboot. p must
+// call KeepAlive. EnsureRelay fails like Start.
 func EnsureRelay(ctx context.Context, p Command) error {
 	relay := helper{unit: RelayUnit, description: relayDescription}
 	return relay.ensure(ctx, p, false,
 		set("RestartUSec", uint64(relayRestartDelay.Microseconds())),
 		// After a rollback, the binary may not know the command.
 		set("RestartPreventExitStatus", exitStatuses{Statuses: []int32{usageStatus}}),
+		set("WatchdogUSec", uint64(relayWatchdog.Microseconds())),
+		set("NotifyAccess", "main"),
 		set("OOMScoreAdjust", int32(-900)), // like a postmaster
 		set("LimitCORE", uint64(0)),        // its memory has the keys of all clusters
 		set("CapabilityBoundingSet", uint64(0)),
