@@ -30,8 +30,12 @@ func budgetScenarios() []Scenario {
 		Name: "read-only primary without its daemon", NoFailover: true, MaxGap: time.Minute, spoils: true,
 		causes: codes{"primary-disk-full"}, fault: stopDaemonWhileReadOnly,
 	}, {
-		Name: "repository outage that stops the standbys", NoFailover: true, MaxGap: failoverGap, spoils: true,
-		causes: codes{"standby-disk-full"}, fault: fillStandbysWithWAL,
+		Name: "repository outage that stops the standbys", NoFailover: true, MaxGap: time.Minute, spoils: true,
+		causes: codes{"standby-disk-full", "commits-blocked"}, fault: fillStandbysWithWAL(writeUntilBlocked),
+	}, {
+		Name: "repository outage that stops the standbys, strict: false", NoFailover: true, MaxGap: failoverGap,
+		durability: noFloor, spoils: true,
+		causes: codes{"standby-disk-full"}, fault: fillStandbysWithWAL(writeWithoutStandbys),
 	}}
 }
 
@@ -53,26 +57,60 @@ func fillDisksWithWAL(ctx context.Context, r *run) error {
 	return r.waitForRoom(ctx)
 }
 
-// fillStandbysWithWAL writes more WAL than fits on the standbys, even with their reserves. They must get going again
-// when the repository returns.
-func fillStandbysWithWAL(ctx context.Context, r *run) error {
-	err := inParallel(r.Lab.Hosts(), func(h hosts.Host) error { return r.Lab.UnmountShare(ctx, h, false) })
-	if err := errors.Join(err, r.fillDisks(250, r.standbyHosts()...)); err != nil {
-		return err
+// fillStandbysWithWAL lets write produce more WAL than fits on the standbys, even with their reserves. They must get
+// going again when the repository returns.
+func fillStandbysWithWAL(write fault) fault {
+	return func(ctx context.Context, r *run) error {
+		err := inParallel(r.Lab.Hosts(), func(h hosts.Host) error { return r.Lab.UnmountShare(ctx, h, false) })
+		if err := errors.Join(err, r.fillDisks(250, r.standbyHosts()...)); err != nil {
+			return err
+		}
+		if err := write(ctx, r); err != nil {
+			return err
+		}
+
+		if err := inParallel(r.Lab.Hosts(), func(h hosts.Host) error { return r.Lab.MountShare(ctx, h) }); err != nil {
+			return err
+		}
+		return r.waitForRoom(ctx)
 	}
-	for range 55 {
-		if _, err := r.app(ctx, "create table queue (t text)", insertEightMegabytes, "drop table queue"); err != nil {
+}
+
+// roundsToFillStandbys is how often writeWAL must run for fillStandbysWithWAL.
+const roundsToFillStandbys = 55
+
+// writeWAL writes 8 MB of WAL, and leaves no data.
+func (r *run) writeWAL(ctx context.Context) error {
+	_, err := r.app(ctx, "create table queue (t text)", insertEightMegabytes, "drop table queue")
+	return err
+}
+
+// writeWithoutStandbys requires commits to go on when the standbys have stopped.
+func writeWithoutStandbys(ctx context.Context, r *run) error {
+	for range roundsToFillStandbys {
+		if err := r.writeWAL(ctx); err != nil {
 			return err
 		}
 	}
-	if _, err := r.waitForProblem(ctx, "sync-standby-missing"); err != nil {
-		return err
-	}
+	_, err := r.waitForProblem(ctx, "sync-standby-missing")
+	return err
+}
 
-	if err := inParallel(r.Lab.Hosts(), func(h hosts.Host) error { return r.Lab.MountShare(ctx, h) }); err != nil {
-		return err
+// writeUntilBlocked requires a commit to wait for the stopped standbys, for so long that H1 applies.
+func writeUntilBlocked(ctx context.Context, r *run) error {
+	for range roundsToFillStandbys {
+		attempt, cancel := context.WithTimeout(ctx, 15*time.Second)
+		err := r.writeWAL(attempt)
+		cancel()
+		if errors.Is(err, context.DeadlineExceeded) {
+			_, err := r.waitForProblem(ctx, "commits-blocked")
+			return err
+		}
+		if err != nil {
+			return err
+		}
 	}
-	return r.waitForRoom(ctx)
+	return errors.New("commits do not wait for a standby")
 }
 
 // fillDisksWithTable lets the owner of the table do what the status advises.
