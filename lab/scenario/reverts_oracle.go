@@ -230,12 +230,23 @@ func firstCommand(status api.ClusterStatus) string {
 	return status.Problems[0].Command
 }
 
-// runAdvice runs a command that the status has given.
+// uncertainEnd is how a restore after a revert ends; see docs/guides/virtual-machines.md.
+const uncertainEnd = "pgctl: the result is incomplete: the data may lack its last commits"
+
+// runAdvice runs a command that the status has given. A restore must admit that the revert may have cost commits.
 func (r *run) runAdvice(ctx context.Context, command string) error {
 	r.logf("running %s", command)
 	ctx, cancel := context.WithTimeout(ctx, 2*waitTimeout)
 	defer cancel()
 	_, err := workstation{r.Lab}.runConfirming(ctx, "sh", "-ec", command)
+	switch {
+	case !strings.HasPrefix(command, "pgctl restore "):
+		return err
+	case err == nil:
+		return errors.New(command + " has called its result complete")
+	case strings.Contains(err.Error(), uncertainEnd):
+		return nil
+	}
 	return err
 }
 
