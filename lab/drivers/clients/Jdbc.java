@@ -6,11 +6,13 @@ import org.postgresql.PGNotification;
 
 /** The pgjdbc client of package drivers. */
 class Jdbc {
+  static final String timeoutSeconds = "2";
+
   static Connection connect(String dsn, String password) throws SQLException {
     Security.setProperty("networkaddress.cache.ttl", "1"); // the default is 30 s
     Properties properties = new Properties();
     properties.setProperty("password", password);
-    properties.setProperty("socketTimeout", "2");
+    properties.setProperty("socketTimeout", timeoutSeconds); // any longer statement fails
     return DriverManager.getConnection(dsn, properties);
   }
 
