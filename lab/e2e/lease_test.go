@@ -54,7 +54,7 @@ type watcher struct {
 	wg     sync.WaitGroup
 	ctx    context.Context
 	cancel context.CancelFunc
-	dsns   map[string]string // by instance
+	dsns   map[string]string // by instance; read-only once polling has begun
 	mu     sync.Mutex
 	spans  map[string][]span // by instance; a pause of over a second starts a new span
 }
@@ -79,10 +79,11 @@ func startWatcher(t *testing.T, cluster string) *watcher {
 		own := *u
 		own.Host = fmt.Sprintf("%s:%d", addresses[i.Host], detail.Cluster.Status.Port)
 		w.dsns[i.Name] = own.String()
-		w.wg.Go(func() {
-			w.poll(i.Name, i.Name,
-				"CREATE TABLE IF NOT EXISTS watched (at timestamptz); INSERT INTO watched VALUES (now())")
-		})
+	}
+
+	const write = "CREATE TABLE IF NOT EXISTS watched (at timestamptz); INSERT INTO watched VALUES (now())"
+	for instance := range w.dsns {
+		w.wg.Go(func() { w.poll(instance, instance, write) })
 	}
 	t.Cleanup(w.close)
 	return w
