@@ -128,29 +128,20 @@ func (s *primarySteps) noteOlderData(task *node.Task) error {
 	return s.config.persist(func(rc *runtimeConfig) { rc.OlderData = true })
 }
 
-// errRoleRefused marks the errors of single roles, which are unlike an attempt that was cut short: the other roles have
-// their passwords, and the next attempt would fail in the same way.
-var errRoleRefused = errors.New("not all roles were changed")
-
 // replaceInheritedPasswords applies the roles of the spec to a closed primary, whose data has the passwords of its
-// source or of an earlier time, or none after a mask. The primary must not open after an error. A role that cannot be
-// changed is no error: the roleReconciler reports it, and the operator needs an open primary to remove the cause.
+// source or of an earlier time, or none after a mask. The primary must not open after an error.
 func (s *primarySteps) replaceInheritedPasswords(ctx context.Context, task *node.Task) error {
 	ctx, cancel := context.WithTimeout(ctx, passwordsTimeout)
 	defer cancel()
 
 	r := roleReconciler{env: s.env, secrets: s.secrets, changeIndex: s.changeIndex, alter: s.alterWhileClosed}
-	switch err := r.applyRoles(ctx, &task.Cluster); {
-	case errors.Is(err, errRoleRefused):
-		s.log.Warn("failed to apply the roles before opening; will retry", "error", err)
-	case err != nil:
+	if err := r.applyRoles(ctx, &task.Cluster); err != nil {
 		return fmt.Errorf("set today's passwords before opening: %w", err)
 	}
 	return nil
 }
 
-// alterWhileClosed implements roles.AlterFunc. If change fails in a session that has survived, the error is also an
-// errRoleRefused.
+// alterWhileClosed implements roles.AlterFunc.
 func (s *primarySteps) alterWhileClosed(
 	ctx context.Context, database string, change func(*pgx.Conn) ([]string, error),
 ) ([]string, error) {
@@ -160,9 +151,6 @@ func (s *primarySteps) alterWhileClosed(
 	}
 
 	changes, err := change(conn)
-	if err != nil && !conn.IsClosed() && ctx.Err() == nil {
-		err = fmt.Errorf("%w: %w", errRoleRefused, err)
-	}
 	return changes, errors.Join(err, conn.Close(ctx))
 }
 

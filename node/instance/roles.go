@@ -8,6 +8,8 @@ import (
 	"maps"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/pgctl/pgctl/internal/untrusted"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
@@ -65,7 +67,9 @@ func (r *roleReconciler) Reconcile(ctx context.Context, task node.Task) error {
 	return err
 }
 
-// applyRoles applies the roles and passwords of c, and leaves its databases to Reconcile.
+// applyRoles applies the roles and passwords of c, and leaves its databases to Reconcile. After success, no role of c
+// can log in with an outdated password. A role that PostgreSQL refuses to change may then have none: Reconcile reports
+// the refusal, and the operator needs an open primary to remove its cause.
 func (r *roleReconciler) applyRoles(ctx context.Context, c *model.Cluster) error {
 	if err := r.fetchPasswords(ctx); err != nil {
 		return err
@@ -77,6 +81,17 @@ func (r *roleReconciler) applyRoles(ctx context.Context, c *model.Cluster) error
 	spec := r.desired(c)
 	spec.SkipDatabases = true
 	_, err := r.apply(ctx, spec, false)
+	if err == nil {
+		return nil
+	}
+
+	r.log.Warn("failed to apply the roles before opening; will retry", "error", err)
+	changes, err := r.alter(ctx, "postgres", func(conn *pgx.Conn) ([]string, error) {
+		return roles.RemoveOutdatedPasswords(ctx, conn, spec)
+	})
+	for _, change := range changes {
+		r.eventf(model.SeverityWarning, model.EventSpecApplied, "%s", change)
+	}
 	return err
 }
 
