@@ -19,11 +19,15 @@ const (
 	faultSpeedup      = 5                // while the marker is missing
 )
 
+// hostKeysPause is so short that an overload does not stretch it; see service.Controller.Pause. The first backup does
+// not wait for the marker, and whatever is at the location when the marker is written counts as the repository.
+const hostKeysPause = 500 * time.Millisecond
+
 // hostController returns the controller that has a key for each location which a local instance uses.
 func (k *keeper) hostController() service.Controller {
 	return service.Controller{
 		Name:   "repository-markers",
-		Pause:  keysPause,
+		Pause:  hostKeysPause,
 		Topics: []fsm.Topic{fsm.HostTopic(k.Config.Name), fsm.RepositoriesTopic},
 		Keys:   k.hostKeys,
 		New:    func(key service.Key) service.Step { return (&watcher{keeper: k, location: key.Name}).step },
