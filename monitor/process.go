@@ -18,6 +18,10 @@ const (
 	internalWork   = 20 * time.Millisecond // the postmaster and pgctl's own sessions
 )
 
+// notableWork is the CPU time between two samples from which a background process may be found outside its main loop.
+// On a slow machine, a standby's processes need more than backgroundWork for a few commits.
+const notableWork = 20 * time.Millisecond
+
 // ticksPerSecond is USER_HZ, the unit of CPU times in /proc.
 const ticksPerSecond = 100
 
@@ -71,8 +75,7 @@ func (p *process) sample(proc *procReader, interval time.Duration, thorough bool
 	ran := p.cpu != p.cpuAtRead
 	read := p.working || p.texts[colOSState] != "S" || (ran && (thorough || p.texts[colType] == ""))
 	if p.texts[colType] != pgview.TypePostmaster {
-		// The blockers of a lock waiter can change while it sleeps.
-		p.stale = p.stale || (read && ran) || p.texts[colWaitType] == "Lock" || (p.cpuDelta != 0 && !p.isWaitingForWork())
+		p.stale = p.stale || p.mayHaveChanged() || (read && ran && (thorough || !p.isDozing()))
 	}
 	if read {
 		return p.read(proc, interval)
@@ -85,6 +88,18 @@ func (p *process) sample(proc *procReader, interval time.Duration, thorough bool
 		}
 	}
 	return true
+}
+
+// mayHaveChanged reports whether the process may have left what SQL has last seen it do or wait for. The blockers of a
+// lock waiter can change while it sleeps.
+func (p *process) mayHaveChanged() bool {
+	return p.texts[colWaitType] == "Lock" || (p.cpuDelta != 0 && !p.isWaitingForWork())
+}
+
+// isDozing reports whether a background process runs so briefly that SQL would most likely find it in its main loop
+// again.
+func (p *process) isDozing() bool {
+	return !p.client && p.isWaitingForWork() && p.texts[colOSState] == "S" && p.cpuDelta < notableWork
 }
 
 // isWaitingForWork reports whether the process was last seen in its main loop, or is not known to SQL at all.
