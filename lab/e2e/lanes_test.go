@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"github.com/pgctl/pgctl/lab/harness"
+	"github.com/pgctl/pgctl/lab/released"
 	"github.com/pgctl/pgctl/lab/suite"
 	"github.com/pgctl/pgctl/system/process"
 )
@@ -132,16 +133,28 @@ func runAll() error {
 	if len(tests) == 0 {
 		fmt.Println("testing: warning: no tests to run") // go test looks for this line
 	}
+	if slices.ContainsFunc(tests, func(test suite.Test) bool { return !test.MainPath }) {
+		_ = released.First.DownloadModules(ctx) // tests have no network; one that builds the release reports a failure
+	}
 	tests = slices.Repeat(tests, int(testFlag[uint]("count")))
 
-	lanes, err := strconv.Atoi(cmp.Or(os.Getenv(lanesEnv), strconv.Itoa(defaultLanes())))
-	if err != nil || lanes < 1 {
-		return fmt.Errorf("%s must be a positive integer", lanesEnv)
-	}
-	if !netnsAvailable() {
-		lanes = 1
+	lanes, err := countLanes()
+	if err != nil {
+		return err
 	}
 	return runLanes(ctx, tests, min(lanes, len(tests)), binary)
+}
+
+// countLanes returns how many tests may run at once. It fails if lanesEnv is invalid.
+func countLanes() (int, error) {
+	lanes, err := strconv.Atoi(cmp.Or(os.Getenv(lanesEnv), strconv.Itoa(defaultLanes())))
+	if err != nil || lanes < 1 {
+		return 0, fmt.Errorf("%s must be a positive integer", lanesEnv)
+	}
+	if !netnsAvailable() {
+		return 1, nil
+	}
+	return lanes, nil
 }
 
 // buildPgctl puts the program under test at binary, where the user postgres can run it.

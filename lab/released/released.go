@@ -56,6 +56,16 @@ func (c Commit) Binary(ctx context.Context) (string, error) {
 	})
 }
 
+// DownloadModules lets a later call of Binary work without a network. It fails as Sources does, or with the output of
+// the go command.
+func (c Commit) DownloadModules(ctx context.Context) error {
+	sources, err := c.Sources(ctx)
+	if err != nil {
+		return err
+	}
+	return run(ctx, sources, "go", "list", "-deps", "./cmd/pgctl")
+}
+
 // Require returns the result of a Commit's Sources or Binary. It skips the test if the history lacks the commit, and
 // fails it for any other error.
 func Require(t testing.TB, get func(context.Context) (string, error)) string {
