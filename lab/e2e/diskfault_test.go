@@ -52,7 +52,9 @@ func TestDeadRaftDiskSparesInstances(t *testing.T) {
 		return err == nil, fmt.Sprint(err)
 	})
 	awaitInstallation(t, api.LevelDegraded, "no disk is mounted at "+dir)
-	runTool(t, "mount", "-o", "loop", image, dir)
+	if err := mountAfresh(image, dir, "nouuid"); err != nil {
+		t.Fatal(err)
+	}
 	waitForHosts(t)
 	waitHealthy(t, "apart", 1)
 	waitForResult(t, standby, startTime, started)

@@ -36,11 +36,23 @@ func (d volatileDisk) cutPower(t *testing.T) {
 	if err == nil {
 		err = harness.Poll(t.Context(), waitTimeout, "umount", func(context.Context) error { return unix.Unmount(d.dir, 0) })
 	}
+	if err == nil {
+		err = mountAfresh(d.image, d.dir, "defaults")
+	}
 	if err != nil {
 		t.Errorf("the power loss of %s: %v", d.host, err)
-	} else if out, err := exec.Command("mount", "-o", "loop", d.image, d.dir).CombinedOutput(); err != nil {
-		t.Errorf("mount: %v: %s", err, out)
 	}
+}
+
+// mountAfresh mounts an image after dropUnsynced, through a new loop device that ends with the mount. The mount
+// namespace of another test may have a copy of the earlier mount. mount -o loop would then reuse that device, and with
+// it the file system that fails.
+func mountAfresh(image, dir, options string) error {
+	const script = `device=$(losetup --find --show "$0"); trap 'losetup -d "$device"' EXIT; mount -o "$2" "$device" "$1"`
+	if out, err := exec.Command("sh", "-ec", script, image, dir, options).CombinedOutput(); err != nil {
+		return fmt.Errorf("mount %s: %w: %s", image, err, out)
+	}
+	return nil
 }
 
 // dropUnsynced makes all I/O fail on the file system that is mounted on dir, until it is mounted again.
