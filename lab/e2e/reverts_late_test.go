@@ -189,7 +189,7 @@ func awaitMissingCommits(t *testing.T, late api.InstanceDetail) (problem api.Pro
 		if at >= 0 {
 			problem = status.Problems[at]
 		}
-		return at >= 0, status.Summary
+		return at >= 0 && status.Partial == "", status.Summary // a partial status withholds the hint
 	})
 
 	config := connectAsAgent(t, lateCluster, late.Name).Config()
