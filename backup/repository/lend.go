@@ -35,6 +35,7 @@ func (a Access) Lent() (Access, error) {
 		ids = append(ids, k.id())
 	}
 	lent := Access{URL: a.URL, Endpoint: a.Endpoint, ID: a.ID, AcceptUnencrypted: a.AcceptUnencrypted}
+	lent.Unmarked = a.Unmarked
 	lent.Identities = strings.Join(ids, "\n")
 	return lent, err
 }

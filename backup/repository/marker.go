@@ -21,13 +21,14 @@ const markerPrefix = "_pgctl-repository-"
 // marker is the file by which a repository is recognized. The zero value accepts any location.
 type marker struct {
 	url, name string
-	bucket    *bucket // at the top of the repository; nil for a directory
+	unmarked  *model.Error // see Access.Unmarked
+	bucket    *bucket      // at the top of the repository; nil for a directory
 }
 
 // markerOf returns the marker that access asks for. It shares the connections of files.
 func markerOf(access Access, files objects) marker {
 	if access.ID == "" {
-		return marker{}
+		return marker{url: access.URL, unmarked: access.Unmarked}
 	}
 
 	m := marker{url: access.URL, name: markerPrefix + access.ID}
@@ -114,6 +115,9 @@ func (m marker) mismatch() error {
 // guard runs a write or a deletion, but only in the repository. A share can also be unmounted meanwhile, and the change
 // must then not count.
 func (m marker) guard(change func() error) error {
+	if m.unmarked != nil {
+		return model.Errorf(model.CodeUnavailable, "%s has no marker: %w", m.url, m.unmarked)
+	}
 	if err := m.check(); err != nil {
 		return err
 	}

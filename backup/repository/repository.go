@@ -70,6 +70,8 @@ type Access struct {
 	AcceptUnencrypted bool   `json:"acceptUnencrypted,omitempty"` // see model.Repository
 	// ID is that of the repository's identity. If it is empty, whatever is at URL counts as the repository.
 	ID string `json:"id,omitempty"`
+	// Unmarked says why there is no ID. If it is set, the repository can be read, but not changed.
+	Unmarked *model.Error `json:"unmarked,omitempty"`
 	// Relay stands in for the credentials, the route and the keys; see Access.Lent.
 	Relay relay.Ticket `json:"relay,omitzero"`
 

@@ -113,7 +113,10 @@ func All(env feature.Env, d Daemon) feature.Feature {
 	pools := poolers.NewManager(env, d.Raft.IsServer, d.PgBouncerVersion, knownClients.NotePools)
 	logReader := logs.NewReader(env)
 	finder := changes.NewFinder(env, logReader)
-	snapshots := &kits.Snapshotter{Store: d.Raft, Installation: d.Installation, RecordEvent: env.RecordEvent}
+	markers := backups.NewMarkers(env)
+	snapshots := &kits.Snapshotter{
+		Store: d.Raft, Installation: d.Installation, Markers: markers, RecordEvent: env.RecordEvent,
+	}
 	predictor := whatif.Deps{HostStatus: env.HostStatus, View: d.FailoverView, Store: d.Raft, Peers: env.Peers}
 	measured := metrics.Components{
 		Version:          d.Version,
@@ -132,7 +135,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 	}
 
 	all = feature.Join(
-		repositories.New(env), // its problem is the cause of those of backups
+		repositories.New(env, markers), // its problem is the cause of those of backups
 
 		// These take part in plans, in this order.
 		adoption.New(env, d.API, reporter.ClusterStatus, leftovers.Describe(env)),
@@ -146,7 +149,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 		migrations.New(env, imports.SourceLogin(env)),
 		subscriptions.New(env),
 		upgrades.New(env, func() []health.Rules { return all.Health }),
-		backups.New(env, d.Offline, finder.Drops, seriesSizes), // reviews the changes as upgrades has corrected them
+		backups.New(env, d.Offline, finder.Drops, seriesSizes, markers), // reviews what upgrades has corrected
 		clones.New(env, storage.PoolSpace),                     // needs the origin that backups has found
 		refresh.New(env, d.API),
 		applications.New(env, knownClients),

@@ -16,6 +16,7 @@ import (
 	"github.com/pgctl/pgctl/backup"
 	"github.com/pgctl/pgctl/backup/repository"
 	"github.com/pgctl/pgctl/backup/restore"
+	"github.com/pgctl/pgctl/internal/backoff"
 	"github.com/pgctl/pgctl/internal/clock"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node"
@@ -42,6 +43,7 @@ type Agent struct {
 	Node        *node.Node
 	Secrets     *secrets.Reader
 	Lender      *Lender
+	Markers     *Markers
 	Sizes       *Sizes
 	Passwords   func(ctx context.Context, cluster string) (map[string]string, error)
 	Locate      func(model.Instance, model.Cluster) (*control.Handle, error) // with the programs of its version
@@ -61,7 +63,7 @@ func (a *Agent) locate(i model.Instance) (*control.Handle, model.Cluster, error)
 // AccessController returns the controller that writes the file with which archive_command opens the repository.
 func (a *Agent) AccessController() service.Controller {
 	return service.Controller{
-		Name: "repository-access", Reconcile: a.provideAccess, MaxBackoff: maxErrorDelay,
+		Name: "repository-access", New: a.accessProvider, MaxBackoff: maxErrorDelay,
 		Topics: []fsm.Topic{
 			fsm.HostTopic(a.Host), fsm.SecretsTopic, fsm.RepositoriesTopic, fsm.SettingsTopic,
 		},
@@ -72,7 +74,7 @@ func (a *Agent) AccessController() service.Controller {
 				for _, r := range c.Repositories() {
 					keys[keyFor(i, r.Name)] = service.Version(i.Incarnation, c.Revision, path, r.State.FormerKeys,
 						state.Changed(fsm.SecretsTopic), state.RepositoryIdentity(r.Spec.Repository.Location()).ID,
-						state.SettingValue(S3Role.Name))
+						mustIdentify(state, i, r.Spec.Repository), state.SettingValue(S3Role.Name))
 				}
 			}
 			return keys
@@ -80,12 +82,23 @@ func (a *Agent) AccessController() service.Controller {
 	}
 }
 
-func (a *Agent) provideAccess(ctx context.Context, key service.Key) (time.Duration, error) {
-	i, _ := a.Store.State().Instance(key.Instance)
-	if _, err := a.writeAccess(ctx, i, model.RepositoryName(key.Name)); !errors.Is(err, os.ErrNotExist) {
+func (a *Agent) accessProvider(key service.Key) service.Step {
+	name := model.RepositoryName(key.Name)
+	failedMarkings := 0
+	return func(ctx context.Context) (time.Duration, error) {
+		i, _ := a.Store.State().Instance(key.Instance)
+		_, err := a.writeAccess(ctx, i, name)
+		if errors.Is(err, os.ErrNotExist) {
+			return pollInterval, nil // the instance has no directory yet
+		}
+
+		state := a.Store.State()
+		if c, _ := state.Cluster(i.Cluster); mustIdentify(state, i, c.Repository(name).Spec.Repository) {
+			failedMarkings++ // archiving and backups report the cause
+			return backoff.Delay(failedMarkings, time.Second, time.Minute), err
+		}
 		return service.Aligned(time.Minute), err // in case the file is lost
 	}
-	return pollInterval, nil // the instance has no directory yet
 }
 
 // writeAccess writes the file for one repository. It also removes that of a second one which the cluster has given up.
@@ -103,9 +116,11 @@ func (a *Agent) writeAccess(
 		}
 	}
 
+	u := UseBy(&c, c.Repository(name).Spec.Repository)
+	unmarked := a.prepareWriting(ctx, i, u)
 	scope := repository.Scope{Path: seriesPath(a.Store.State(), i.Cluster), Writable: true}
-	access, err := a.accessFile(ctx, c.Repository(name).Spec.Repository, c.Owner(),
-		borrower{user: pg.Credential(), scope: scope, file: pg.RepositoryFile(name)})
+	access, err := a.accessFile(ctx, u.Repository, u.Owner,
+		borrower{user: pg.Credential(), scope: scope, file: pg.RepositoryFile(name), unmarked: unmarked})
 	if err != nil {
 		return nil, err
 	}

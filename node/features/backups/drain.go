@@ -341,8 +341,8 @@ func (p *drainPass) push(
 	// A host that may no longer read the cluster's secrets uses the access that it has.
 	loans := p.loansFor(o.Credential(), repository.Scope{Path: request.Path, Writable: true})
 	defer loans.end()
-	request.Access = loans.addIfPossible(ctx, spec.Backup.Repository, p.cluster.Owner())
-	request.Second = loans.addIfPossible(ctx, spec.Backup.Second.Repository, p.cluster.Owner())
+	request.Access = loans.addForWriting(ctx, UseBy(&p.cluster, spec.Backup.Repository))
+	request.Second = loans.addForWriting(ctx, UseBy(&p.cluster, spec.Backup.Second.Repository))
 
 	_, err = backup.Run(ctx, o.Handle, control.DrainDir, request, nil)
 	return errors.Is(err, limit), err

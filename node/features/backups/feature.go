@@ -16,7 +16,7 @@ import (
 
 // New returns the feature that archives, backs up and restores clusters. If offline is true, plans do not test new S3
 // repositories.
-func New(env feature.Env, offline bool, drops DropsFunc, sizes *Sizes) feature.Feature {
+func New(env feature.Env, offline bool, drops DropsFunc, sizes *Sizes, markers *Markers) feature.Feature {
 	place := relay.Place{
 		Socket: env.Config.RelaySocket(), Grants: env.Config.GrantsDir(), Fallback: env.Config.PostgresUser,
 	}
@@ -27,6 +27,7 @@ func New(env feature.Env, offline bool, drops DropsFunc, sizes *Sizes) feature.F
 		Node:        env.Node,
 		Secrets:     env.Secrets,
 		Lender:      NewLender(place),
+		Markers:     markers,
 		Sizes:       sizes,
 		Passwords:   env.Postgres.Passwords,
 		Locate:      env.Postgres.LocateWithPrograms,

@@ -59,13 +59,22 @@ type borrower struct {
 	file  string // into which the access will be written; see relay.Grant.Holder
 	// hurried leaves the start of the relay to the controller, for a caller that a failover may be waiting for.
 	hurried bool
+	// unmarked says why the repository has no identity, for a borrower that would write to it.
+	unmarked error
 }
 
 // lend returns what a borrower gets instead of own, a result of ReadAccess.
 func (l *Lender) lend(ctx context.Context, own []byte, to borrower) (access repository.Access, err error) {
-	if err := json.Unmarshal(own, &access); err != nil || !access.NeedsRelay() {
+	if err := json.Unmarshal(own, &access); err != nil {
 		return access, err
 	}
+	if access.ID == "" && to.unmarked != nil {
+		access.Unmarked = model.AsError(to.unmarked)
+	}
+	if !access.NeedsRelay() {
+		return access, nil
+	}
+
 	lent, err := access.Lent()
 	if err == nil && !to.hurried {
 		err = l.ensureRelay(ctx)
@@ -140,6 +149,15 @@ func (j *jobLoans) addIfPossible(ctx context.Context, r model.Repository, owner 
 		return nil
 	}
 	return &access
+}
+
+// addForWriting is like addIfPossible, and gives the repository an identity if it has none.
+func (j *jobLoans) addForWriting(ctx context.Context, u Use) *repository.Access {
+	if !(model.Backup{Repository: u.Repository}).Enabled() {
+		return nil
+	}
+	j.to.unmarked = j.Markers.Identify(ctx, u)
+	return j.addIfPossible(ctx, u.Repository, u.Owner)
 }
 
 func (j *jobLoans) end() {

@@ -71,6 +71,11 @@ func (s *Snapshotter) save(ctx context.Context, state *fsm.State, to model.Repos
 	}
 	snapshot.State = raw.Bytes()
 
+	if err := s.Markers.Identify(ctx, backups.Use{Repository: to, Owner: model.Installation}); err != nil {
+		return err
+	}
+	snapshot.Access.ID = s.Store.State().RepositoryIdentity(to.Location()).ID
+
 	// Unlike a goroutine, a process can be ended if the file system hangs.
 	child := process.Child{Name: "snapshot", Dir: "/"}
 	_, err = backup.RunAs(ctx, child, snapshot)

@@ -35,6 +35,7 @@ const (
 type Snapshotter struct {
 	Store        *raftstore.Store
 	Installation string // a name that no other installation has
+	Markers      *backups.Markers
 	RecordEvent  func(model.Event)
 
 	failures atomic.Int32

@@ -11,6 +11,7 @@ import (
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/internal/dryrun"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/raftstore/fsm"
 )
@@ -20,8 +21,8 @@ const methodMark = "mark-repository"
 
 // markRequest is the request of methodMark.
 type markRequest struct {
-	Use    use  `json:"use"`
-	DryRun bool `json:"dryRun,omitempty"` // write no marker
+	Use    backups.Use `json:"use"`
+	DryRun bool        `json:"dryRun,omitempty"` // write no marker
 }
 
 func (k *keeper) routes() []server.Route {
@@ -42,7 +43,7 @@ func (k *keeper) accept(w http.ResponseWriter, r *http.Request, request api.Acce
 	location := request.Location
 	name := cmp.Or(request.Host, k.Config.Name)
 	// An agent can read only the secrets of its own clusters, so those come first.
-	all := slices.Concat(hostUses(state, name, false)[location.String()], allUses(state)[location.String()])
+	all := slices.Concat(hostUses(state, name)[location.String()], allUses(state)[location.String()])
 	if len(all) == 0 {
 		return model.Errorf(model.CodeNotFound, "nothing uses a repository %.300q", location).
 			WithHint("spell its URL and endpoint as in the manifest or the setting")
@@ -52,7 +53,7 @@ func (k *keeper) accept(w http.ResponseWriter, r *http.Request, request api.Acce
 		return model.Errorf(model.CodeNotFound, "host %.80s does not exist", name)
 	}
 
-	ctx, cancel := context.WithTimeout(r.Context(), timeout)
+	ctx, cancel := context.WithTimeout(r.Context(), backups.MarkerTimeout)
 	defer cancel()
 	change := fsm.SetRepositoryIdentity{Location: location, Previous: state.RepositoryIdentity(location).ID}
 	mark := markRequest{Use: all[0], DryRun: dryrun.Is(ctx)}
@@ -85,7 +86,7 @@ func (k *keeper) serveMark(ctx context.Context, _ string, request markRequest) (
 	if err == nil && (id == "" || fault != "") {
 		id = rand.Text()
 		if !request.DryRun {
-			err = k.mark(ctx, u, id)
+			err = k.markers.Write(ctx, u, id)
 		}
 	}
 	if err != nil {

@@ -1,5 +1,6 @@
-// Package repositories keeps the identities of backup repositories. It marks each repository when it is first used,
-// reports the hosts that find something else in its place, and lets an admin accept a replacement.
+// Package repositories keeps the identities of backup repositories. It marks the repositories in the settings, reports
+// the hosts that find something else in place of a repository, and lets an admin accept a replacement. Any other
+// repository is marked by its first writer; see backups.Markers.
 //
 // Package backup enforces an identity, which it gets with the access to the repository.
 package repositories
@@ -15,8 +16,8 @@ import (
 )
 
 // New returns the feature.
-func New(env feature.Env) feature.Feature {
-	k := &keeper{Env: env, faults: map[string]model.RepositoryFault{}}
+func New(env feature.Env, markers *backups.Markers) feature.Feature {
+	k := &keeper{Env: env, markers: markers, faults: map[string]model.RepositoryFault{}}
 	return feature.Feature{
 		Routes:            k.routes(),
 		Methods:           map[string]peer.Method{methodMark: peer.Handle(peer.ServersOnly, k.serveMark)},

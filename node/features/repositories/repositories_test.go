@@ -2,25 +2,33 @@ package repositories_test
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/json"
+	"errors"
+	"io/fs"
 	"log/slog"
 	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
+	"sync"
 	"syscall"
 	"testing"
 
 	"github.com/pgctl/pgctl/api"
 	"github.com/pgctl/pgctl/backup"
+	"github.com/pgctl/pgctl/backup/repository"
 	"github.com/pgctl/pgctl/model"
 	"github.com/pgctl/pgctl/node/apitest"
 	"github.com/pgctl/pgctl/node/feature"
+	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/node/features/repositories"
 	"github.com/pgctl/pgctl/node/health/healthtest"
 	"github.com/pgctl/pgctl/node/secrets"
 	"github.com/pgctl/pgctl/node/server"
 	"github.com/pgctl/pgctl/node/service"
+	"github.com/pgctl/pgctl/postgres/control"
 	"github.com/pgctl/pgctl/provision/config"
 	"github.com/pgctl/pgctl/raftstore/fsm"
 	"github.com/pgctl/pgctl/system/process"
@@ -52,10 +60,12 @@ type story struct {
 	t                *testing.T
 	dir              string
 	primary, standby feature.Feature
+	instances        map[string]*control.Handle // by host
 }
 
 func newStory(t *testing.T) *story {
 	s := &story{Backend: apitest.New(t), t: t, dir: filepath.Join(t.TempDir(), "backups")}
+	s.instances = map[string]*control.Handle{}
 	s.createDirectory()
 	c, _ := s.Store.State().Cluster("shop")
 	c.Spec.Backup.Repository.URL = s.dir
@@ -73,19 +83,42 @@ func (s *story) createDirectory() {
 }
 
 func (s *story) startHost(ca *apitest.CA, name string) feature.Feature {
-	f := repositories.New(feature.Env{
+	env := feature.Env{
 		Config:   config.Daemon{Name: name},
 		Log:      slog.New(slog.NewTextHandler(s.t.Output(), nil)),
 		Store:    s.Store,
 		Secrets:  &secrets.Reader{IsServer: true, Store: s.Store},
 		Peers:    ca.PeerClient(s.t, name),
 		Postgres: feature.Postgres{Credential: func(model.OSUser) (own *syscall.Credential, _ error) { return own, nil }},
-	})
+	}
+	markers := backups.NewMarkers(env)
+	f := repositories.New(env, markers)
+	writer := &backups.Agent{
+		Host: name, Store: env.Store, Secrets: env.Secrets, Markers: markers,
+		Locate: func(model.Instance, model.Cluster) (*control.Handle, error) { return s.instances[name], nil },
+	}
+	s.createInstance(name)
+	f.HostControllers = append(f.HostControllers, writer.AccessController())
 
 	host, _ := s.Store.State().Host(name)
 	host.API = ca.ServePeer(s.t, f.Methods)
 	s.Commit(fsm.PutHost{Host: host})
 	return f
+}
+
+func (s *story) createInstance(host string) {
+	pg, err := control.NewHandle(control.Options{Data: s.t.TempDir(), Name: "shop-0", Incarnation: "shopaaa0"})
+	must(s.t, err)
+	must(s.t, os.MkdirAll(pg.Dir(), 0o700))
+	must(s.t, os.WriteFile(pg.Passfile(), nil, 0o600))
+	s.instances[host] = pg
+}
+
+// write stores a file as archive_command does, with the access that the instance on a host has been given.
+func (s *story) write(host string) error {
+	r, err := repository.OpenFile(s.instances[host].RepositoryFile(model.FirstRepository), "shop/1")
+	must(s.t, err)
+	return r.Put(rand.Text(), strings.NewReader("WAL"))
 }
 
 // reconcile runs each key of the controllers once.
@@ -131,12 +164,64 @@ func TestOnlyTheHostOfAPrimaryMarksANewRepository(t *testing.T) {
 	if s.id() != "" {
 		t.Fatal("a standby's host, which may not have mounted it, has marked the repository")
 	}
+	if s.write("db2") == nil {
+		t.Error("the standby has written to a repository without a marker")
+	}
 
 	s.reconcile(s.primary.HostControllers)
 	if s.id() == "" {
 		t.Fatal("the repository has no identity")
 	}
 	s.expectFault("")
+}
+
+func TestShareThatIsUnmountedAfterTheFirstWrite(t *testing.T) {
+	s := newStory(t)
+	s.reconcile(s.primary.HostControllers[1:]) // only the writer runs
+	must(t, s.write("db1"))
+
+	must(t, os.Rename(s.dir, s.dir+".unmounted"))
+	s.createDirectory()
+	s.expectFault(model.RepositoryUnmarked)
+	if err := s.write("db1"); !errors.Is(err, model.ErrWrongRepository) {
+		t.Errorf("a write to the mount point: %v", err)
+	}
+}
+
+func TestWriteSaysWhyTheMarkerIsMissing(t *testing.T) {
+	s := newStory(t)
+	must(t, os.Remove(s.dir))
+	s.reconcile(s.primary.HostControllers)
+
+	s.createDirectory()
+	err := s.write("db1")
+	if err == nil || !strings.Contains(err.Error(), "no such file or directory") || errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("a write before the marker: %v", err)
+	}
+
+	s.reconcile(s.primary.HostControllers)
+	must(t, s.write("db1"))
+}
+
+func TestWritersAtTheSameTimeLeaveOneMarker(t *testing.T) {
+	s := newStory(t)
+	markers := backups.NewMarkers(feature.Env{Store: s.Store, Secrets: &secrets.Reader{IsServer: true, Store: s.Store}})
+	var writers sync.WaitGroup
+	for range 10 {
+		writers.Go(func() {
+			use := backups.Use{Repository: model.Repository{URL: s.dir}, Owner: model.Installation}
+			if err := markers.Identify(t.Context(), use); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	writers.Wait()
+
+	files, err := os.ReadDir(s.dir)
+	must(t, err)
+	if len(files) != 1 || files[0].Name() != "_pgctl-repository-"+s.id() {
+		t.Errorf("the repository %s has the files %v", s.id(), files)
+	}
 }
 
 func TestReplacementCountsOnlyOnceItIsAccepted(t *testing.T) {
@@ -191,7 +276,7 @@ func TestWhichHostIsReported(t *testing.T) {
 		{primary: model.RepositoryUnmarked, standby: model.RepositoryUnmarked, want: "db1"},
 		{primary: model.RepositoryAbsent, standby: model.RepositoryAbsent}, // archiving reports that
 	} {
-		v := healthtest.Healthy(3, repositories.New(feature.Env{}).Health...)
+		v := healthtest.Healthy(3, repositories.New(feature.Env{}, nil).Health...)
 		v.Cluster.Spec.Backup.Repository.URL = "/backups"
 		v.Live[0].RepositoryFault = c.primary
 		v.Live[1].RepositoryFault = c.standby

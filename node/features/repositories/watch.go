@@ -8,6 +8,7 @@ import (
 	"github.com/pgctl/pgctl/backup/repository"
 	"github.com/pgctl/pgctl/internal/panics"
 	"github.com/pgctl/pgctl/model"
+	"github.com/pgctl/pgctl/node/features/backups"
 	"github.com/pgctl/pgctl/node/service"
 	"github.com/pgctl/pgctl/raftstore/fsm"
 )
@@ -19,15 +20,11 @@ const (
 	faultSpeedup      = 5                // while the marker is missing
 )
 
-// hostKeysPause is so short that an overload does not stretch it; see service.Controller.Pause. The first backup does
-// not wait for the marker, and whatever is at the location when the marker is written counts as the repository.
-const hostKeysPause = 500 * time.Millisecond
-
 // hostController returns the controller that has a key for each location which a local instance uses.
 func (k *keeper) hostController() service.Controller {
 	return service.Controller{
 		Name:   "repository-markers",
-		Pause:  hostKeysPause,
+		Pause:  keysPause,
 		Topics: []fsm.Topic{fsm.HostTopic(k.Config.Name), fsm.RepositoriesTopic},
 		Keys:   k.hostKeys,
 		New:    func(key service.Key) service.Step { return (&watcher{keeper: k, location: key.Name}).step },
@@ -36,12 +33,11 @@ func (k *keeper) hostController() service.Controller {
 
 // hostKeys also forgets the faults of other locations.
 func (k *keeper) hostKeys(state *fsm.State) service.Keys {
-	local := hostUses(state, k.Config.Name, false)
-	written := hostUses(state, k.Config.Name, true)
+	local := hostUses(state, k.Config.Name)
 	keys := service.Keys{}
 	for location, all := range local {
 		id := state.RepositoryIdentity(all[0].Repository.Location()).ID
-		keys[service.Key{Name: location}] = service.Version(id, id == "" && len(written[location]) > 0)
+		keys[service.Key{Name: location}] = service.Version(id)
 	}
 
 	k.mu.Lock()
@@ -54,21 +50,20 @@ func (k *keeper) hostKeys(state *fsm.State) service.Keys {
 type watcher struct {
 	*keeper
 	location string
-	marking  firstMarking
 	finder   finder
 	failures int // of looks; each moves on to the credentials of another cluster
 }
 
 func (w *watcher) step(ctx context.Context) (time.Duration, error) {
 	state := w.Store.State()
-	all := hostUses(state, w.Config.Name, false)[w.location]
+	all := hostUses(state, w.Config.Name)[w.location]
 	if len(all) == 0 {
 		return directoryInterval, nil // until the key disappears
 	}
 	u := all[w.failures%len(all)]
 	if state.RepositoryIdentity(u.Repository.Location()).ID == "" {
 		w.setFault("")
-		return w.marking.try(ctx, w.keeper, hostUses(state, w.Config.Name, true)[w.location]), nil
+		return 0, nil // until its first writer marks it
 	}
 
 	fault, err := w.finder.find(ctx, w.keeper, u)
@@ -78,7 +73,7 @@ func (w *watcher) step(ctx context.Context) (time.Duration, error) {
 	w.setFault(fault)
 
 	interval := directoryInterval
-	if u.isS3() {
+	if u.IsS3() {
 		interval = bucketInterval
 	}
 	if fault != "" {
@@ -108,10 +103,10 @@ type finding struct {
 	err   error
 }
 
-func (f *finder) find(ctx context.Context, k *keeper, u use) (model.RepositoryFault, error) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+func (f *finder) find(ctx context.Context, k *keeper, u backups.Use) (model.RepositoryFault, error) {
+	ctx, cancel := context.WithTimeout(ctx, backups.MarkerTimeout)
 	defer cancel()
-	access, err := k.access(ctx, u)
+	access, err := k.markers.Access(ctx, u)
 	if err != nil {
 		return "", err
 	}
