@@ -80,7 +80,7 @@ func (m machines) install() {
 			name, addressOf(name), 'a'+n)
 	}
 	m.mustRunSSH("up", "-f", m.write("hosts.yaml", list))
-	if _, err := os.Stat("/dev/kvm"); err != nil {
+	if os.Getenv("PGCTL_VAGRANT_CPUS") == "emulated" {
 		m.mustRun("system", "setting", "set", "failover.host_timeout", "5s")
 	}
 	m.apply(shopWith(""))
