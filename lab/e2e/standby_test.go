@@ -157,6 +157,7 @@ type patroniMember struct {
 	patroni *exec.Cmd
 }
 
+// patroniConfig sets auth-host, because Patroni appends its pg_hba to the rules of initdb, which would trust everyone.
 const patroniConfig = `
 scope: old
 name: member%[1]d
@@ -164,7 +165,7 @@ restapi: {listen: "127.0.0.1:%[2]d", connect_address: "127.0.0.1:%[2]d"}
 etcd3: {host: "127.0.0.1:%[3]d"}
 bootstrap:
   dcs: {ttl: 20, loop_wait: 1, retry_timeout: 5, synchronous_mode: true}
-  initdb: [{encoding: UTF8}, {locale: C.UTF-8}, no-sync]
+  initdb: [{encoding: UTF8}, {locale: C.UTF-8}, {auth-host: md5}, no-sync]
   pg_hba: ["host replication all 127.0.0.1/32 md5", "host all all 127.0.0.1/32 md5"]
 postgresql:
   listen: 127.0.0.1:%[1]d
