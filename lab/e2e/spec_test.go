@@ -32,6 +32,7 @@ func TestOnlineSpecChanges(t *testing.T) {
 	checkNoDataLoss(t, first)
 	w := startWriter(t, "grow")
 	checkScaleDown(t, w)
+	checkRestartSparesOldHostLists(t)
 	checkParameterChanges(t, w)
 	checkRoleChanges(t)
 	checkSourceRanges(t)
@@ -80,11 +81,26 @@ func checkScaleDown(t *testing.T, w *writer.Writer) {
 	waitForWrites(t, w)
 }
 
+// checkRestartSparesOldHostLists checks that the primary restarts in place while its only standby was added later. It
+// then switches over, which lifts that rule.
+func checkRestartSparesOldHostLists(t *testing.T) {
+	epoch := epochOf(t, "grow")
+	apply(t, withPostgres(t, manifest("grow", 2), "parameters: {max_connections: 110}"))
+	waitForSetting(t, "grow", "max_connections", "110")
+	waitHealthy(t, "grow", 1)
+	if current := epochOf(t, "grow"); current != epoch {
+		t.Errorf("a restart has moved the primary to a standby that was added later: epoch %d to %d", epoch, current)
+	}
+
+	mustRun(t, "switchover", "grow", "--to", standbysOf(t, "grow")[0].Name, "--yes")
+	waitHealthy(t, "grow", 1)
+}
+
 // checkParameterChanges checks that a reload keeps the primary and a restart takes one switchover. Lowering a
 // parameter that must not be lower on standbys restarts the primary first, in place.
 func checkParameterChanges(t *testing.T, w *writer.Writer) {
 	epoch := epochOf(t, "grow")
-	apply(t, withPostgres(t, manifest("grow", 2), "parameters: {work_mem: 9MB}"))
+	apply(t, withPostgres(t, manifest("grow", 2), "parameters: {work_mem: 9MB, max_connections: 110}"))
 	waitForSetting(t, "grow", "work_mem", "9MB")
 	if current := epochOf(t, "grow"); current != epoch {
 		t.Errorf("a reload changed the epoch from %d to %d", epoch, current)
