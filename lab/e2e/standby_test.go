@@ -298,6 +298,8 @@ func TestStandbyDiverges(t *testing.T) {
 	next.run("env", "PGPASSWORD="+sourcePassword, debianBin+"pg_basebackup", "-D", next.data, "-c", "fast", "--no-sync",
 		"-d", "postgres://postgres@"+old.address())
 	next.configure("host all,replication all 127.0.0.1/32 scram-sha-256")
+	// The import keeps demanding TLS if its first source had it.
+	next.run("sh", "-c", `sed -n /^ssl/p "$0" >>data/postgresql.conf`, old.dir+"/etc/15/old/postgresql.conf")
 	old.exec("create table abandoned ()")
 	for _, address := range addressesOf(t, name) {
 		waitForResult(t, superuserAt(address), "select to_regclass('abandoned')", "abandoned")

@@ -229,7 +229,7 @@ func TestIncompleteUndoAndDerivedRows(t *testing.T) {
 
 	id := findChange(t, s.name, api.DropTable, "public.sale").ID
 	out := mustFail(t, "", "undo", s.name, id, "--database", "app", "--table", "sale")
-	wantOutput(t, out, "with 1 row", "public.price (division by zero)", "left out: function public.large")
+	wantOutput(t, out, "with 1 row", "public.price (a value is invalid)", "left out: function public.large")
 	command := regexp.MustCompile(`operation sql \d+`).FindString(out)
 	execAt(t, admin, "update sale set pieces = 1", mustRun(t, strings.Fields(command)...))
 	waitForResult(t, admin, "select length(obj_description('large'::regproc)) from price", "6000000")
