@@ -12,8 +12,11 @@ import (
 	"github.com/pgctl/pgctl/api"
 )
 
+// pooledWithRules fixes maxDBConnections. The default shrinks with each further database, and the reload for a new
+// limit replaces all connections, whether they are unused or not.
 func pooledWithRules(rules string) string {
-	return manifest(pooled, 1, "enableConnectionPooler: true", "patroni: {pg_hba: ["+rules+"]}")
+	return manifest(pooled, 1, "connectionPooler: {maxDBConnections: 10}", "enableConnectionPooler: true",
+		"patroni: {pg_hba: ["+rules+"]}")
 }
 
 // What users do to their roles and databases does not lock them out of the pooler, nor does the pooler hold them up.
