@@ -87,7 +87,7 @@ func TestCommandsReportTheirOwnWork(t *testing.T) {
 	if countFiles(t, testbed.dir+"/*/data/instances/"+name+"-*/????????/pgdata/postmaster.pid") > 0 {
 		t.Error("PostgreSQL still runs after delete")
 	}
-	mustRun(t, "delete", name, "--confirm", name, "--keep", "0")
+	mustRun(t, "delete", name, "--confirm", name, "--keep", "0", "--discard-wal")
 	if out := mustFail(t, "", "show", name); !strings.Contains(out, "no cluster") {
 		t.Errorf("after delete --keep 0: %s", out)
 	}

@@ -177,7 +177,9 @@ func TestTeamLimits(t *testing.T) {
 	cluster := func(name string, instances int, size string) string {
 		return strings.NewReplacer("acme", "frugal", "1Gi", size).Replace(manifest(name, instances))
 	}
-	three := cluster("thrift", 1, "1Mi") + "\n---\n" + cluster("save", 1, "1Mi") + "\n---\n" + cluster("spare", 1, "1Mi")
+	three := strings.Join([]string{
+		cluster("thrift", 1, "100Mi"), cluster("save", 1, "100Mi"), cluster("spare", 1, "100Mi"),
+	}, "\n---\n")
 	for _, command := range []string{"diff", "apply"} {
 		if out := mustFail(t, three, command, "-f", "-"); !strings.Contains(out, "team frugal would have 3 instances") {
 			t.Errorf("%s of clusters that fit only one by one: %s", command, out)
@@ -190,9 +192,9 @@ func TestTeamLimits(t *testing.T) {
 		t.Errorf("the instance is on %s", host)
 	}
 	for file, want := range map[string]string{
-		cluster("thrift", 2, "1Gi"):  "dev-1: is not among the hosts of team frugal",
-		cluster("splurge", 2, "1Mi"): "spec.numberOfInstances: team frugal would have 3 instances, but its limit is 2",
-		cluster("splurge", 1, "2Gi"): "spec.volume.size: the instances of team frugal would have 3072 MiB in all",
+		cluster("thrift", 2, "1Gi"):    "dev-1: is not among the hosts of team frugal",
+		cluster("splurge", 2, "100Mi"): "spec.numberOfInstances: team frugal would have 3 instances, but its limit is 2",
+		cluster("splurge", 1, "2Gi"):   "spec.volume.size: the instances of team frugal would have 3072 MiB in all",
 	} {
 		if out := mustFail(t, file, "diff", "-f", "-"); !strings.Contains(out, want) {
 			t.Errorf("want %q, got %s", want, out)
