@@ -150,7 +150,7 @@ func All(env feature.Env, d Daemon) feature.Feature {
 		subscriptions.New(env),
 		upgrades.New(env, func() []health.Rules { return all.Health }),
 		backups.New(env, d.Offline, finder.Drops, seriesSizes, markers), // reviews what upgrades has corrected
-		clones.New(env, storage.PoolSpace),                     // needs the origin that backups has found
+		clones.New(env, storage.PoolSpace),                              // needs the origin that backups has found
 		refresh.New(env, d.API),
 		applications.New(env, knownClients),
 		clients.New(knownClients),
