@@ -54,7 +54,10 @@ func TestTwoFilesAndTwoCommands(t *testing.T) {
 	if got := w.query("copy", "select count(*) from numbers"); got != "1" {
 		t.Errorf("the restored copy has %s rows, want 1", got)
 	}
-	w.awaitFindings("cluster-backups", "cluster-health") // the copy has one instance and no repository
+	w.awaitFindings() // although the copy has one instance and no repository
+	if out := w.mustRun("doctor"); !strings.Contains(out, "Left out: copy\n") {
+		t.Errorf("the doctor does not say that it leaves the copy out:\n%s", out)
+	}
 	w.mustRun("delete", "copy", "--confirm", "copy", "--keep", "0s", "--wait=false")
 	w.checkUpOnlyAdds(list, orders)
 	w.checkUnmountedHost(list)
